@@ -117,7 +117,8 @@ def run_view(source: Source, job: FederatedJob, curves: Mapping[str, Mapping[int
 def _chart(name: str, values: Mapping[int, float], last: int) -> str:
     points = sorted(values.items())
     points = points[:: -math.ceil(len(points) / MAX_POINTS)]  # evenly spaced, with the newest first
-    low, high = min(values.values()), max(values.values())
+    low = min(values.values())
+    high = max(values.values())
     places = []
     for number, value in points:
         height = (value - low) / (high - low) if high > low else 0.5

@@ -83,7 +83,8 @@ class Model(Mapping[str, NDArray[Any]]):
         return {name: np.array(array) for name, array in self._as("npz").items()}
 
     def _card(self, arrays: Mapping[str, Any]) -> dict[str, Any]:
-        job, records = self._job, self._records
+        job = self._job
+        records = self._records
         card = model_card(job, self.round, self.digest, arrays, records) | card_inputs(job, self._header, records)
         return own_card(card, self._own, records) if self._own else card
 

@@ -1,4 +1,8 @@
-"""Convert Python's values to the inputs of a prediction, and its answer to records."""
+"""Convert the arguments and the result of `Run.predict`.
+
+A DataFrame, an array or a list is written to a temporary JSON file, and so takes the same way as the input of the
+command. The model's reply, the JSON of the route ``/predict``, becomes a record for each input.
+"""
 
 import json
 import os
@@ -54,20 +58,29 @@ def _plain(value: Any) -> Any:
     raise TypeError(f"it has a {type(value).__name__}")
 
 
-def prediction_rows(found: Mapping[str, Any], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+def prediction_rows(reply: Mapping[str, Any], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Yield a record for each output of ``/predict``, with the classes as the sites spell them."""
 
     def spelt(value: Any) -> Any:
         return typed.get(str(value), value) if isinstance(value, int | str) else value
 
-    chances, labels = found.get("probabilities"), found.get("labels")
-    classes = (found.get("classes") or range(len(chances[0]))) if chances else ()
+    probabilities = reply.get("probabilities")
+    labels = reply.get("labels")
+    classes: Any = ()
+    if probabilities:
+        classes = reply.get("classes") or range(len(probabilities[0]))
     typed = _typed({str(name): str(name) for name in classes} | dict(names))
     columns = [f"p({spelt(name)})" for name in classes]
-    for number, output in enumerate(found["outputs"]):
-        row = {"prediction": spelt(output)} | ({} if labels is None else {"label": spelt(labels[number])})
-        row = ({"input": found["inputs"][number]} if "inputs" in found else {}) | row
-        yield row | (dict(zip(columns, chances[number], strict=True)) if chances else {})
+    for number, output in enumerate(reply["outputs"]):
+        row = {}
+        if "inputs" in reply:
+            row["input"] = reply["inputs"][number]
+        row["prediction"] = spelt(output)
+        if labels is not None:
+            row["label"] = spelt(labels[number])
+        if probabilities:
+            row.update(zip(columns, probabilities[number], strict=True))
+        yield row
 
 
 def _typed(names: dict[str, str]) -> Mapping[str, Any]:

@@ -1,4 +1,7 @@
-"""The report of a complete job."""
+"""The public class `Report`, which offers the parts of a job's report as records, and saves it in each format.
+
+It only rearranges a finished document, whose small counts are already hidden. A part that a job lacks is empty.
+"""
 
 import json
 import os
@@ -74,7 +77,7 @@ class Report:
     def site_effects(self) -> Records[list[dict[str, Any]]]:
         """A record for the effect of `by` at each site. `details` has their means and heterogeneity."""
         effects = self._content.site_effects or ()
-        rows = ({"site": site, **self._estimate(item)} for each in effects for site, item in each.sites.items())
+        rows = ({"site": site, **self._estimate(effect)} for term in effects for site, effect in term.sites.items())
         return Records(rows, self.to_dict().get("siteEffects", []))
 
     @property
@@ -95,26 +98,30 @@ class Report:
     @property
     def metrics(self) -> Records[None]:
         """The model's metrics: one record for all sites together, and one for each site."""
-        found = self._content.metrics
-        rows = [{"site": name, **values} for name, values in {"all sites": found.overall, **found.sites}.items()]
+        metrics = self._content.metrics
+        rows = [{"site": name, **values} for name, values in {"all sites": metrics.overall, **metrics.sites}.items()]
         return Records(rows, None, self._content.warnings)
 
     @property
     def importance(self) -> Records[dict[str, Any]]:
         """For boosted trees: a record for each column, highest gain first. `details` also has settings and curve."""
-        found = self._content.trees
-        return Records(map(_record, found.importance if found else ()), self.to_dict().get("trees", {}))
+        trees = self._content.trees
+        return Records(map(_record, trees.importance if trees else ()), self.to_dict().get("trees", {}))
 
     @property
     def local_baseline(self) -> Records[dict[str, Any]]:
         """With `training.localBaseline`: a record for each site and metric. `details` also has matrices and curves."""
-        found = self._content.local_baseline
-        rows = (
-            {"site": site.site, "verdict": site.verdict, "metric": name, **(_record(item) if item else {})}
-            for site in (found.sites if found else ())
-            for name, item in site.metrics.items() or [(site.metric, None)]
-        )
-        return Records(rows, self.to_dict().get("localBaseline", {}), found.caveats if found else ())
+        baseline = self._content.local_baseline
+        if baseline is None:
+            return Records((), {})
+        rows: list[dict[str, Any]] = []
+        for site in baseline.sites:
+            verdict = {"site": site.site, "verdict": site.verdict}
+            if site.metrics:
+                rows += [{**verdict, "metric": name, **_record(figure)} for name, figure in site.metrics.items()]
+            else:
+                rows.append({**verdict, "metric": site.metric})
+        return Records(rows, self.to_dict()["localBaseline"], baseline.caveats)
 
     @property
     def results(self) -> list[Records[Result]]:
@@ -196,11 +203,13 @@ def _baseline(table: document.ArmTable) -> Iterator[dict[str, Any]]:
 
     for row in filter(None, (table.rows, table.events)):
         yield from records(f"({row.name})", None, row)
-    for each in table.variables:
-        for row in filter(None, (each.numbers, *each.levels)):
-            yield from records(each.name, None if each.numbers else row.name, row, each.standardised_difference)
-        if each.missing.overall.count != 0:
-            yield from records(each.name, "(missing)", each.missing)
+    for described in table.variables:
+        for row in filter(None, (described.numbers, *described.levels)):
+            yield from records(
+                described.name, None if described.numbers else row.name, row, described.standardised_difference
+            )
+        if described.missing.overall.count != 0:
+            yield from records(described.name, "(missing)", described.missing)
 
 
 def _rows(result: Result) -> list[dict[str, Any]]:

@@ -28,7 +28,8 @@ def show_model(source: Source) -> None:
     assert job.status.model is not None
     digest = job.status.model.digest
     data, path, header = read_model(source, job, number, digest)
-    metadata, tensors = dict(header.metadata), header.schema.tensors
+    metadata = dict(header.metadata)
+    tensors = header.schema.tensors
     shapes = [{"name": item.name, "dtype": item.dtype, "shape": list(item.shape)} for item in tensors]
     lines = [
         f"file: {path}",
@@ -62,7 +63,8 @@ def _name_best(job: FederatedJob, remedy: str) -> None:
 def pull(source: Source, *, which: str | None, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
     """Write a model and its card; see `Run.model`, which takes ``whose``, and `Model.save`."""
     model = Run(source).model(which, **whose)
-    path, number = model.save(file, format=kind, force=force), model.round
+    path = model.save(file, format=kind, force=force)
+    number = model.round
     added_format = workload_formats().get(kind)
     card = str(Path(path, added_format.card)) if isinstance(added_format, FolderFormat) else f"{path}.json"
     is_checkpoint = kind == "safetensors" and Path(path).name != WEIGHTS  # an adapter gains its frozen tensors

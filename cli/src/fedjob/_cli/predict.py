@@ -80,7 +80,9 @@ def _predict(
 
 def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
     """Print an answer of ``/predict``, for tables with the name and probability of each class."""
-    outputs, labels, probabilities = reply["outputs"], reply.get("labels"), reply.get("probabilities")
+    outputs = reply["outputs"]
+    labels = reply.get("labels")
+    probabilities = reply.get("probabilities")
 
     @lru_cache(maxsize=1024, typed=True)
     def spelt(value: int | str) -> str:
@@ -92,7 +94,8 @@ def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
     has_names = bool(names) or "classes" in reply
     if has_names and probabilities:
         reply["classNames"] = list(map(text, reply.get("classes") or range(len(probabilities[0]))))
-    lines, inputs = [f"model of round {reply.get('round')}"], reply.get("inputs")
+    lines = [f"model of round {reply.get('round')}"]
+    inputs = reply.get("inputs")
     titles = inputs or reply.get("ids")
     shows_probabilities = has_names or "notes" in reply
     for number, output in enumerate(outputs):

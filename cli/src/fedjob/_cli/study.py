@@ -1,4 +1,4 @@
-"""``fedjob survey`` and ``report``."""
+"""The commands `fedjob survey`, which describes the sites' data before a job, and `fedjob report`."""
 
 import re
 import sys
@@ -60,9 +60,9 @@ def _default_format(file: Location | None) -> str:
 def _later_run(folder: Path) -> Path | None:
     """Find a rerun. A corrected job goes to ``study-2``, while the shell's history still reports on ``study``."""
     files = [RunFolder(path).job_file for path in folder.parent.glob("*-[0-9]*") if _is_rerun(path, folder)]
-    own = RunFolder(folder).job_file
-    newest = max([own, *filter(Path.is_file, files)], key=lambda file: file.stat().st_mtime)
-    return None if newest == own else folder.with_name(newest.parent.name)
+    job_file = RunFolder(folder).job_file
+    newest = max([job_file, *filter(Path.is_file, files)], key=lambda file: file.stat().st_mtime)
+    return None if newest == job_file else folder.with_name(newest.parent.name)
 
 
 def _is_rerun(path: Path, folder: Path) -> bool:

@@ -28,7 +28,8 @@ from fedjob_protocol._tables.summary import Outcome
 
 def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str]:
     """Return the result of a finished job, and the next commands."""
-    status, has_failed = job.status, job.status.phase is Phase.FAILED
+    status = job.status
+    has_failed = job.status.phase is Phase.FAILED
     lines = [f"{status.phase}: {status.message} ({seconds:.1f} s)"]
     if privacy := privacy_line(job):
         lines.append(f"privacy: {privacy}")

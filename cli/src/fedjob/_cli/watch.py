@@ -23,7 +23,8 @@ def watch(target: str, cluster: Cluster | None) -> int:
     Raises:
         FedjobError: If there is no such job, or it is interrupted or deleted.
     """
-    source, before = source_of(target, cluster), FederatedJobStatus()
+    source = source_of(target, cluster)
+    before = FederatedJobStatus()
     job = source.load()
     with closing(Display()) as display:
         for job in source.versions():

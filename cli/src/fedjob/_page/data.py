@@ -1,4 +1,8 @@
-"""The data of a job on the page: its state, a row for each round, and the last report of each client."""
+"""Build the JSON that the live page of a job polls: its state, a row for each round, and one for each client.
+
+The server keeps one `JobPage` for each job. That remembers the rounds that it has read, and sends a browser only those
+that it lacks. ``page.js`` draws them.
+"""
 
 import heapq
 import time
@@ -54,33 +58,30 @@ class JobPage:
             FedjobError: If the job cannot be read.
         """
         with self._lock:
-            source, problem = self._source, None
+            source = self._source
+            problem = None
             is_running = source.is_running()  # read first: the last change comes before the end
             job = source.load()
             if job.metadata.uid != self._uid:  # the job was deleted and created again
-                self._uid, self._rounds = job.metadata.uid, Rounds()
+                self._uid = job.metadata.uid
+                self._rounds = Rounds()
             failures = []
             try:
-                deadline = time.monotonic() + READ_SECONDS
-                while job.status.rounds.committed >= (known := len(self._rounds.rows)):
-                    self._rounds.add(source.rounds(job, known, ROUNDS_AT_ONCE))
-                    if len(self._rounds.rows) == known:
-                        problem = f"only {known} of {job.status.rounds.committed + 1} rounds can be read"
-                    if problem or time.monotonic() > deadline:
-                        break
+                problem = self._read_new_rounds(job)
                 failures = source.failures(job)
             except FedjobError as error:
                 problem = error.message
             events = source.events(job)
-            status, clients = job.status, client_rows(job, self._rounds.clients, failures)
-            found = description(
+            status = job.status
+            clients = client_rows(job, self._rounds.clients, failures)
+            described = description(
                 job, source.target, utc_now(), is_running=is_running, continuation=source.continuation()
             )
             return {
                 "name": job.metadata.name,
                 "uid": self._uid,
                 "target": source.target,
-                **asdict(with_evidence(source, job, found, reads_log=False)),
+                **asdict(with_evidence(source, job, described, reads_log=False)),
                 "total": planned_rounds(job.spec),
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,
@@ -104,6 +105,20 @@ class JobPage:
                     name: model.round for name, model in (("best", status.best), ("newest", status.model)) if model
                 },
             }
+
+    def _read_new_rounds(self, job: FederatedJob) -> str | None:
+        """Read committed rounds for up to `READ_SECONDS`; return a message if the log lacks some."""
+        deadline = time.monotonic() + READ_SECONDS
+        rows = self._rounds.rows
+        total = job.status.rounds.committed + 1
+        while len(rows) < total:
+            known = len(rows)
+            self._rounds.add(self._source.rounds(job, known, ROUNDS_AT_ONCE))
+            if len(rows) == known:
+                return f"only {known} of {total} rounds can be read"
+            if time.monotonic() > deadline:
+                break
+        return None
 
     def report(self) -> str:
         """Return the report as HTML.
@@ -130,9 +145,9 @@ class Rounds:
 
     def __init__(self) -> None:
         self.rows: list[Row] = []
-        """By round."""
+        """The row of each round, by its number."""
         self.clients: dict[int, Row] = {}
-        """By index."""
+        """The latest row of each client, by its index."""
 
     def add(self, records: Iterable[RoundRecord]) -> None:
         """Add the rounds that are not known yet."""
@@ -174,17 +189,18 @@ def client_rows(job: FederatedJob, known: Mapping[int, Row], failures: Iterable[
         for failure in failures
         if failure.round > known.get(failure.client, {}).get("round", -1)
     }
-    lost, indices = frozenset(job.status.clients.lost_indices), client_indices(job.status.layout)
+    lost = frozenset(job.status.clients.lost_indices)
+    indices = client_indices(job.status.layout)
 
     def rank(index: int) -> tuple[bool, bool, int]:
         row = known.get(index, {})
         return index in problems or bool(row.get("problem")), index in lost, row.get("round", -1)
 
-    return [
-        (known.get(index) or {"client": index, "name": client_name(job, index), "reports": 0, "bytes": 0})
-        | problems.get(index, {})
-        for index in sorted(heapq.nlargest(MAX_ROWS, indices, key=rank))
-    ]
+    rows = []
+    for index in sorted(heapq.nlargest(MAX_ROWS, indices, key=rank)):
+        row = known.get(index) or {"client": index, "name": client_name(job, index), "reports": 0, "bytes": 0}
+        rows.append(row | problems.get(index, {}))
+    return rows
 
 
 def population(job: FederatedJob, known: Mapping[int, Row]) -> dict[str, int]:
@@ -224,4 +240,4 @@ def _ranges(record: RoundRecord) -> dict[str, tuple[float, float]]:
     for item in record.contributors:
         for name, value in item.metrics.items():
             values.setdefault(name, []).append(value)
-    return {name: (min(found), max(found)) for name, found in values.items()}
+    return {name: (min(of_clients), max(of_clients)) for name, of_clients in values.items()}

@@ -1,4 +1,8 @@
-"""The coordinator's page: the sites of a federation, their data, and the jobs that wait for them."""
+"""Serve the coordinator's page: the sites of a federation, their data, and the jobs that wait for them.
+
+Each request asks the hub for its view of sites and jobs, and for the *catalogue*, in which sites list the data sets and
+columns that they offer. ``federation.html`` renders both.
+"""
 
 from collections import defaultdict
 from dataclasses import dataclass
@@ -47,9 +51,11 @@ class _Handler(PageHandler):
         match self.command, *path:
             case "GET", "":
                 try:
-                    status, page = HTTPStatus.OK, page_of(self.server.hub.view(), self.server.hub.catalogue())
+                    status = HTTPStatus.OK
+                    page = page_of(self.server.hub.view(), self.server.hub.catalogue())
                 except FedjobError as error:
-                    status, page = HTTPStatus.BAD_GATEWAY, _template().render(view=None, problem=str(error))
+                    status = HTTPStatus.BAD_GATEWAY
+                    page = _template().render(view=None, problem=str(error))
                 self._send(status, "text/html", page.encode())
             case "GET", name if name in FILES:
                 self._send(HTTPStatus.OK, FILES[name], files(__package__).joinpath(name).read_bytes())
@@ -61,8 +67,8 @@ def page_of(view: FederationView, catalogue: Catalogue) -> str:
     """Return the page as HTML."""
     data: dict[str, dict[str, OfferedDataSet]] = defaultdict(dict)
     for site, offer in catalogue.sites.items():
-        for name, each in offer.data.items() if offer else ():
-            data[name][site] = each
+        for name, data_set in offer.data.items() if offer else ():
+            data[name][site] = data_set
     return _template().render(view=view, offers=catalogue.sites, data=data, columns=_columns, lack=obstacle_of)
 
 
@@ -75,9 +81,9 @@ def _template() -> Template:
 
 def _columns(sites: dict[str, OfferedDataSet]) -> list[list[_Variant]]:
     """Return each column with the forms that it has at the sites."""
-    found: dict[str, dict[object, _Variant]] = defaultdict(dict)
+    by_key: dict[str, dict[object, _Variant]] = defaultdict(dict)
     for site, data in sites.items():
         for column in data.columns or ():
             form = column.kind, column.unit, frozenset(column.categories or ())
-            found[name_key(column.name)].setdefault(form, _Variant(column, [])).sites.append(site)
-    return [[*variants.values()] for variants in found.values()]
+            by_key[name_key(column.name)].setdefault(form, _Variant(column, [])).sites.append(site)
+    return [[*variants.values()] for variants in by_key.values()]

@@ -26,7 +26,7 @@ HEADERS: Final = MappingProxyType(
 
 
 class LoopbackServer(ThreadedServer):
-    """Has the address of a page."""
+    """A server on this machine, whose `url` has the token that every request needs."""
 
     def __init__(self, handler: type["PageHandler"], port: int = 0) -> None:
         super().__init__((HOST, port), handler)
@@ -36,7 +36,7 @@ class LoopbackServer(ThreadedServer):
 
 
 class PageHandler(Handler, ABC):
-    """Admits the requests to a page."""
+    """Checks the token and the host of a request, and passes it to the routes of a subclass."""
 
     server: LoopbackServer
     protocol_version = "HTTP/1.1"

@@ -1,4 +1,8 @@
-"""The routes of the page of jobs."""
+"""Serve the live page of jobs on this machine, for `fedjob run` and `fedjob open`.
+
+The routes give the page's static files, the JSON that its script polls, and each job's models and report. `fedjob stop`
+also reaches a local run here. The base classes have already checked the secret token in the URL.
+"""
 
 from collections.abc import Callable, Sequence
 from http import HTTPStatus

@@ -1,4 +1,8 @@
-"""Complete a pulled adapter to the folder that PEFT loads."""
+"""Complete a saved adapter to the folder that the library PEFT loads.
+
+An adapter, such as LoRA, is a few small tensors on top of a frozen model. If `Model.save` writes one under PEFT's file
+name, it gains its constant tensors and its configuration, both from the trainer's description in round 0.
+"""
 
 import json
 from collections.abc import Mapping
@@ -25,9 +29,10 @@ def is_adapter_file(path: Location, description: ModelDescription) -> bool:
 def adapter_bytes(checkpoint: bytes, arrays: Mapping[str, Any], description: ModelDescription) -> bytes:
     """Return the checkpoint, with the adapter's frozen tensors if it has any."""
     constants = restored({}, description, with_constants=True)
-    return (
-        encode({name: as_floats(array) for name, array in constants.items()} | {**arrays}) if constants else checkpoint
-    )
+    if not constants:
+        return checkpoint
+    frozen = {name: as_floats(array) for name, array in constants.items()}
+    return encode({**frozen, **arrays})
 
 
 def write_config(path: Location, description: ModelDescription, *, force: bool) -> None:
@@ -35,10 +40,11 @@ def write_config(path: Location, description: ModelDescription, *, force: bool) 
     if description.adapter_config is None:
         return
     config = {name: value for name, value in description.adapter_config.items() if name not in IMPORTING}
-    is_there = UsageError(f"{CONFIG} exists")
+    refusal = UsageError(f"{CONFIG} exists")
+    target = location(str(path).removesuffix(WEIGHTS) + CONFIG)
     try:
-        with written(location(str(path).removesuffix(WEIGHTS) + CONFIG), if_exists=None if force else is_there) as file:
+        with written(target, if_exists=None if force else refusal) as file:
             file.write_text(json.dumps(config, indent=2) + "\n", encoding="utf-8")
     except UsageError as error:
-        if error is not is_there:
+        if error is not refusal:
             raise

@@ -1,4 +1,4 @@
-"""Read what a job's algorithm has reported."""
+"""Read the tables, curves and texts that an algorithm has stored in its final round, to print them after a run."""
 
 from fedjob._results.source import Source
 from fedjob_operator._api.resolve import traits

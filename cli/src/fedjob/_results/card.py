@@ -1,4 +1,8 @@
-"""The card of a model."""
+"""Build the card of a model: the JSON that `fedjob model pull` writes beside it, and `Model.card` returns.
+
+It says which job and round the model comes from, its metrics and privacy, and which inputs it takes. Its *chain* has
+the digest of each round with that of its parent, so that the model can be traced back to round 0.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -23,17 +27,10 @@ def model_card(
     """Return the origin and content of a model, with the chain of digests that leads to it."""
     status = job.status
     record = next((item for item in records if item.round == round_number), None)
-    chain = [
-        {"round": item.round, "digest": item.digest, "parent": item.parent}
-        | ({"base": item.base.digest} if item.base else {})
-        for item in records
-        if item.round <= round_number
-    ]
+    chain = [_link(earlier) for earlier in records if earlier.round <= round_number]
+    # A job that only serves the kept volume of a deleted one stands in for that job.
     kept = status.volume if job.spec.aggregator.storage.read_only else None
-    unknown = (
-        ("seed", "model", "strategy", "rounds", "phase", "isBest") if kept and job.spec.model.name == UNKNOWN else ()
-    )
-    return {
+    card: dict[str, Any] = {
         "job": kept.job if kept else job.metadata.name,
         "uid": kept.job_uid if kept else job.metadata.uid,
         "seed": job.spec.seed,
@@ -49,32 +46,49 @@ def model_card(
         **_privacy(job, record, records),
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
         "chain": chain,
-    } | dict.fromkeys(unknown)
+    }
+    if kept and job.spec.model.name == UNKNOWN:  # the volume lacks the spec
+        card |= dict.fromkeys(("seed", "model", "strategy", "rounds", "phase", "isBest"))
+    return card
 
 
-def own_card(card: Mapping[str, Any], own: OwnModel, records: Sequence[RoundRecord]) -> dict[str, Any]:
+def _link(record: RoundRecord) -> dict[str, Any]:
+    link = {"round": record.round, "digest": record.digest, "parent": record.parent}
+    if record.base:
+        link["base"] = record.base.digest
+    return link
+
+
+def own_card(card: Mapping[str, Any], identity: OwnModel, records: Sequence[RoundRecord]) -> dict[str, Any]:
     """Turn a card into that of a client's own model, which has other metrics, and none of the job's privacy."""
-    evaluations = (each for record in records if record.round == card["round"] for each in record.client_evaluations)
-    found = next((each for each in evaluations if each.client == own.index), None)
-    metrics = dict(found.metrics) if found else {}
-    if own.is_alone:
-        compared = found.baseline.metrics if found and found.baseline else {}
-        metrics = {name: each.alone for name, each in compared.items()}
-    client = {"name": own.client, "index": own.index, "trainedAlone": own.is_alone, "checkpoint": own.checkpoint}
-    dropped = {"privacy", "examples", "isBest", *["chain"] * own.is_alone}
+    evaluations = (entry for record in records if record.round == card["round"] for entry in record.client_evaluations)
+    evaluation = next((entry for entry in evaluations if entry.client == identity.index), None)
+    metrics = dict(evaluation.metrics) if evaluation else {}
+    if identity.is_alone:
+        compared = evaluation.baseline.metrics if evaluation and evaluation.baseline else {}
+        metrics = {name: metric.alone for name, metric in compared.items()}
+    client = {
+        "name": identity.client,
+        "index": identity.index,
+        "trainedAlone": identity.is_alone,
+        "checkpoint": identity.checkpoint,
+    }
+    dropped = {"privacy", "examples", "isBest"}
+    if identity.is_alone:
+        dropped.add("chain")
     return {name: value for name, value in card.items() if name not in dropped} | {"metrics": metrics, "client": client}
 
 
 def _privacy(job: FederatedJob, record: RoundRecord | None, records: Sequence[RoundRecord]) -> dict[str, Any]:
     """State the epsilon of the whole job: later rounds had a part in choosing this model."""
-    found = privacy_document(job) or {}
+    privacy = privacy_document(job) or {}
     if spent := [item.spending.epsilon for item in records if item.spending]:
-        found["epsilon"] = max(found.get("epsilon") or 0.0, *spent)
+        privacy["epsilon"] = max(privacy.get("epsilon") or 0.0, *spent)
     if record and record.spending:
-        found["epsilonAtRound"] = record.spending.epsilon
+        privacy["epsilonAtRound"] = record.spending.epsilon
     if record and record.seal:
-        found["seal"] = record.seal
-    return {"privacy": found} if found else {}
+        privacy["seal"] = record.seal
+    return {"privacy": privacy} if privacy else {}
 
 
 def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord]) -> dict[str, Any]:

@@ -1,4 +1,9 @@
-"""Explain the state of a job: its cause, the next step and the timeline."""
+"""Explain the state of a job, for `fedjob describe`, the live page and the error of a failed run.
+
+A `Description` has the *cause* of the state and a *remedy*, the next step with its commands. `description` derives both
+from the status alone. `with_evidence` adds what only a cluster shows, such as a pod's problems or a missing operator.
+The timeline lists the job's conditions, rounds and failures by time.
+"""
 
 import math
 import re
@@ -90,17 +95,18 @@ def description(
         continuation: Command that continues the run, if it is interrupted or has failed.
     """
     status = job.status
-    state, reason, cause = str(status.phase), status.reason, _cause(job)
+    state = str(status.phase)
+    reason = status.reason
+    cause = _cause(job)
     remedy = remedy_for(job, reason, cause, target)
     if not is_finished(status) and not is_running:
-        state, reason, cause = (
-            "Interrupted",
-            None,
-            f"nothing runs this job; {max(status.rounds.committed, 0)} rounds are kept",
-        )
+        state = "Interrupted"
+        reason = None
+        cause = f"nothing runs this job; {max(status.rounds.committed, 0)} rounds are kept"
         remedy = ""
     elif status.observed_generation is None and _age(job, now) > UNSEEN_AFTER:
-        cause, remedy = "no operator has read this job", "Find out why: `fedjob doctor`."
+        cause = "no operator has read this job"
+        remedy = "Find out why: `fedjob doctor`."
     elif slow := slow_round(status, now):
         cause = f"{cause}; {slow}"
         remedy = remedy or _slow_remedy(job, target, now)
@@ -112,25 +118,33 @@ def description(
         remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
-    tables = status.survey or status.columns
     return Description(
         state=state,
         reason=reason,
         cause=cause,
         remedy=remedy,
         seconds_left=seconds_left(job) if is_running and not slow_round(status, now) else None,
-        warnings=(
-            *(tables.warnings if tables else ()),
-            *(item.message for item in status.warnings or ()),
-            *([status.federation.message] if status.federation and status.federation.message else []),
-            *(f"{text.rstrip('.')}. {remedy_for(job, why, text, target)}" for why, text in _pod_problems(job)),
-        ),
+        warnings=tuple(_warnings(job, target)),
     )
+
+
+def _warnings(job: FederatedJob, target: str) -> Iterator[str]:
+    status = job.status
+    tables = status.survey or status.columns
+    if tables:
+        yield from tables.warnings
+    for warning in status.warnings or ():
+        yield warning.message
+    if status.federation and status.federation.message:
+        yield status.federation.message
+    for reason, problem in _pod_problems(job):
+        yield f"{problem.rstrip('.')}. {remedy_for(job, reason, problem, target)}"
 
 
 def _cause(job: FederatedJob) -> str:
     """Return the job's message; that of an open round lacks the container that a participant waits for."""
-    message, clients = job.status.message or "", job.status.condition(ConditionType.CLIENTS_READY)
+    message = job.status.message or ""
+    clients = job.status.condition(ConditionType.CLIENTS_READY)
     if clients is None or root_cause(job.status.reason, message) is not Reason.ROUND_IN_PROGRESS:
         return message
     is_held_up = root_cause(clients.reason, clients.message) is Reason.WAITING_FOR_CONTAINER
@@ -155,7 +169,8 @@ def _next_step(job: FederatedJob, target: str) -> str:
 
 def _slow_remedy(job: FederatedJob, target: str, now: datetime) -> str:
     """Return the next step for a round that is slow for no known reason."""
-    current, waiting = job.status.current_round, _WAITING.search(job.status.message or "")
+    current = job.status.current_round
+    waiting = _WAITING.search(job.status.message or "")
     if job.status.images and current and current.deadline and now - current.deadline > UNSEEN_AFTER:
         return "No operator has reacted to the deadline. Find out why: `fedjob doctor`."
     index = f" --index {waiting[1]}" if waiting else ""
@@ -170,11 +185,14 @@ def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
     clients = status.condition(ConditionType.CLIENTS_READY) if status.phase in WITH_CLIENTS else None
     if clients and clients.reason == Reason.CLIENTS_READY and (missing := clients.message.partition("; ")[2]):
         yield Reason.WAITING_FOR_CLIENTS, missing
-    for row in status.recent_rounds[-1:] if status.images else ():
+    if status.images and status.recent_rounds:
+        row = status.recent_rounds[-1]
         if "the evaluator" in (row.evaluation_problem or ""):
             yield Reason.EVALUATION_FAILED, f"round {row.number}: {row.evaluation_problem}"
     oldest = status.recent_rounds[0].committed_at if status.recent_rounds else None
-    for pod in [pod for pod in status.stopped_pods or () if pod.is_failure and pod.reason in set(Reason)][-1:]:
+    failed_pods = [pod for pod in status.stopped_pods or () if pod.is_failure and pod.reason in set(Reason)]
+    if failed_pods:
+        pod = failed_pods[-1]
         is_shown = pod.message in f"{status.message} {clients.message if clients else ''}"
         if not is_shown and not is_finished(status) and (oldest is None or pod.stopped_at >= oldest):
             yield Reason(pod.reason), f"{program_title(job, pod.role, pod.index)}: {pod.reason}: {pod.message}"
@@ -182,46 +200,46 @@ def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
 
 def describe_source(source: Source, job: FederatedJob) -> Description:
     """Explain a job as it is now."""
-    found = description(
+    described = description(
         job, source.target, utc_now(), is_running=source.is_running(), continuation=source.continuation()
     )
-    return with_evidence(source, job, found, reads_log=True)
+    return with_evidence(source, job, described, reads_log=True)
 
 
-def with_evidence(source: Source, job: FederatedJob, found: Description, *, reads_log: bool) -> Description:
+def with_evidence(source: Source, job: FederatedJob, described: Description, *, reads_log: bool) -> Description:
     """Add what a cluster shows beyond the status of a job: its pods, claims and operator, and a log if asked for."""
     if isinstance(source, RunFolder):
-        return found
-    is_held_up = found.reason not in HEALTHY or bool(slow_round(job.status, utc_now()))
+        return described
+    is_held_up = described.reason not in HEALTHY or bool(slow_round(job.status, utc_now()))
     problems = read_unreported(source, job, utc_now(), is_held_up=is_held_up)
-    found = with_unreported(job, source.target, found, problems)
-    if reads_log and (found.reason not in HEALTHY or problems or any(_pod_problems(job))):
-        found = replace(found, log=telling_log(source, job, "; ".join((found.cause, *found.warnings))))
-    return _with_operator(source, job, found)
+    described = with_unreported(job, source.target, described, problems)
+    if reads_log and (described.reason not in HEALTHY or problems or any(_pod_problems(job))):
+        described = replace(described, log=telling_log(source, job, "; ".join((described.cause, *described.warnings))))
+    return _with_operator(source, job, described)
 
 
-def with_unreported(job: FederatedJob, target: str, found: Description, problems: list[Unreported]) -> Description:
+def with_unreported(job: FederatedJob, target: str, described: Description, problems: list[Unreported]) -> Description:
     """Add one problem for each new reason. It becomes the cause if the status knows none."""
     for problem in problems:
-        if f": {problem.reason}: " in "; ".join((found.cause, *found.warnings)):
+        if f": {problem.reason}: " in "; ".join((described.cause, *described.warnings)):
             continue
         text = f"{problem.subject}: {problem.reason}: {problem.message}"
         remedy = remedy_for(job, problem.reason, text, target)
-        if root_cause(found.reason, found.cause) in _UNEXPLAINED:
-            found = replace(found, cause=f"{found.cause}; {text}", remedy=remedy)
+        if root_cause(described.reason, described.cause) in _UNEXPLAINED:
+            described = replace(described, cause=f"{described.cause}; {text}", remedy=remedy)
         else:
-            found = replace(found, warnings=(*found.warnings, f"{text.rstrip('.')}. {remedy}"))
-    return found
+            described = replace(described, warnings=(*described.warnings, f"{text.rstrip('.')}. {remedy}"))
+    return described
 
 
-def _with_operator(source: ClusterJob, job: FederatedJob, found: Description) -> Description:
+def _with_operator(source: ClusterJob, job: FederatedJob, described: Description) -> Description:
     """Put a missing operator first in a description: without it, the status is out of date."""
     if not (operator := missing_operator(source, job)):
-        return found
+        return described
     message = job.status.message or ""
     cause = f"no operator is running; its last report: {message}" if message else "no operator is running"
-    remedy = f"{operator.remedy}; then run `fedjob doctor`. {remedy_for(job, found.reason, message, source.target)}"
-    return replace(found, cause=cause, remedy=remedy.strip(), seconds_left=None)
+    remedy = f"{operator.remedy}; then run `fedjob doctor`. {remedy_for(job, described.reason, message, source.target)}"
+    return replace(described, cause=cause, remedy=remedy.strip(), seconds_left=None)
 
 
 def read_timeline(source: Source, job: FederatedJob) -> list[Moment]:
@@ -249,10 +267,10 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         events: Kubernetes Events about it.
     """
     status = job.status
-    found = []
+    moments = []
     if job.metadata.creation_timestamp:
-        found.append(Moment(at=job.metadata.creation_timestamp, text="created"))
-    found += [
+        moments.append(Moment(at=job.metadata.creation_timestamp, text="created"))
+    moments += [
         Moment(at=item.last_transition_time, text=f"{item.type}{': ' if item.message else ''}{item.message}")
         for item in status.conditions
         if item.status is ConditionStatus.TRUE and item.type != ConditionType.PROGRESSING  # shown as the cause
@@ -260,18 +278,18 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
     for row in status.recent_rounds:
         if row.committed_at:
             metrics = "".join(f", {metric.name} {rounded(metric.value)}" for metric in row.metrics)
-            found.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
-    found += _failure_moments(failures)
+            moments.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
+    moments += _failure_moments(failures)
     for pod in status.ended_pods or ():
         title = program_title(job, pod.role, pod.index)
         text = f"pod {pod.ordinal} of {title} failed and was deleted: {pod.reason}: {pod.message}"
-        found.append(Moment(at=pod.ended_at, text=text, is_warning=True))
+        moments.append(Moment(at=pod.ended_at, text=text, is_warning=True))
     for stop in status.stopped_pods or ():
         text = f"{program_title(job, stop.role, stop.index)} lost its pod: {stop.reason}: {stop.message}"
         text += f" ({stop_verdict(stop)})"
-        found.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
-    found += [moment for event in events if (moment := _moment(event)) and not _repeats_stop(job, event)]
-    return sorted(found, key=lambda moment: moment.at)
+        moments.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
+    moments += [moment for event in events if (moment := _moment(event)) and not _repeats_stop(job, event)]
+    return sorted(moments, key=lambda moment: moment.at)
 
 
 def _repeats_stop(job: FederatedJob, event: Document) -> bool:
@@ -284,10 +302,14 @@ def _failure_moments(failures: Iterable[LoggedFailure]) -> Iterator[Moment]:
     for failure in failures:
         alike.setdefault((failure.round, failure.attempt, failure.reason), []).append(failure)
     for same in alike.values():
-        shown, others = (same, "") if len(same) <= MAX_ALIKE else (same[:1], f" and {len(same) - 1} more")
-        for each in shown:
-            text = f"client {each.client}{others} failed in round {each.round}: {each.reason}: {each.message}"
-            yield Moment(at=each.at, text=text, is_warning=True)
+        is_many = len(same) > MAX_ALIKE
+        shown = same[:1] if is_many else same
+        others = f" and {len(same) - 1} more" if is_many else ""
+        for failure in shown:
+            text = (
+                f"client {failure.client}{others} failed in round {failure.round}: {failure.reason}: {failure.message}"
+            )
+            yield Moment(at=failure.at, text=text, is_warning=True)
 
 
 def _moment(event: Document) -> Moment | None:
@@ -302,40 +324,52 @@ def _moment(event: Document) -> Moment | None:
 
 def hosts(job: FederatedJob) -> str:
     """Say how many hosts each group has, and how many clients they hold; empty if there are none."""
-    groups, parts = job.spec.client_groups, []
+    groups = job.spec.client_groups
+    parts = []
     for group in groups:
-        if (each := min(clients_per_pod(group), size := group_size(group))) > 1:
+        size = group_size(group)
+        per_host = min(clients_per_pod(group), size)
+        if per_host > 1:
             name = f"{group.name}: " if len(groups) > 1 else ""
-            parts.append(f"{name}{math.ceil(size / each)} with {'up to ' if size % each else ''}{each} clients each")
+            bound = "up to " if size % per_host else ""
+            parts.append(f"{name}{math.ceil(size / per_host)} with {bound}{per_host} clients each")
     return "; ".join(parts)
 
 
 def _verdicts(job: FederatedJob) -> list[str]:
     """Return a line for each verdict of the sites of a federation."""
     sites = job.status.federation.sites if job.status.federation else ()
-    pairs = ((site.name, ": ".join(filter(None, (site.verdict or "not asked yet", site.message)))) for site in sites)
+    pairs = []
+    for site in sites:
+        verdict = site.verdict or "not asked yet"
+        pairs.append((site.name, f"{verdict}: {site.message}" if site.message else verdict))
     return [f"{names}: {verdict}" for verdict, names in by_finding(pairs).items()]
 
 
-def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
+def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     """Return the lines of a description, each with its title; some are empty."""
     status = job.status
     summary = status.summary or Summary()
     best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
-    left = "" if found.seconds_left is None else f", about {timedelta(seconds=round(found.seconds_left))} left"
+    left = "" if described.seconds_left is None else f", about {timedelta(seconds=round(described.seconds_left))} left"
     lost = f"; lost: client {index_ranges(status.clients.lost_indices)}" if status.clients.lost_indices else ""
     better = f"; the best is from {other}" if (other := best_round(job)) else ""
     return [
         ("job", job.metadata.name),
-        ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
-        ("cause", found.cause),
-        ("next", found.remedy),
+        (
+            "state",
+            described.state
+            if described.reason in {None, described.state}
+            else f"{described.state} ({described.reason})",
+        ),
+        ("cause", described.cause),
+        ("next", described.remedy),
         ("strategy", "" if (name := algorithm_name(job.spec)) == "FedAvg" else name),
         ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("helped", baseline_line(job)),
         ("privacy", privacy_line(job)),
-        ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
+        ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and described.reason else ""),
         *(("sites", line) for line in _verdicts(job)),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
@@ -343,6 +377,6 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
             "model" if yields_model(job.spec) else "digest",
             f"round {status.model.round}, {status.model.digest}{better}" if status.model else "",
         ),
-        *(("warning", warning) for warning in found.warnings),
-        *(("log", line) for line in found.log),
+        *(("warning", warning) for warning in described.warnings),
+        *(("log", line) for line in described.log),
     ]

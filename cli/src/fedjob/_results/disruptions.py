@@ -1,4 +1,8 @@
-"""Explain the clients that wait for a new pod because the cluster has taken the last one. Pure."""
+"""Explain the clients that wait for a new pod because the cluster has taken the last one, for `fedjob describe`.
+
+Such a *disruption*, as by an eviction, is no failure. The status only says that the client is starting, which would
+send the user looking for a fault. The functions are pure.
+"""
 
 import re
 from collections.abc import Iterator
@@ -19,11 +23,13 @@ _OTHER_CLIENT: Final = re.compile(r"clients? \d+(?: to \d+)?: ")
 
 def with_disruptions(job: FederatedJob, cause: str, remedy: str) -> tuple[str, str]:
     """Return the cause and the next step of a job, with the disruptions that its message leaves out."""
-    found = dict(_replacements(job))
-    for bare, explained in found.items():
+    explanations = dict(_replacements(job))
+    for bare, explained in explanations.items():
         cause = cause.replace(bare, explained) if bare in cause else f"{cause}; {explained}"
     is_only_waiting = not remedy or root_cause(job.status.reason, cause) is Reason.WAITING_FOR_CLIENTS
-    return cause, _CONTINUES if found and is_only_waiting and not _OTHER_CLIENT.search(cause) else remedy
+    if explanations and is_only_waiting and not _OTHER_CLIENT.search(cause):
+        return cause, _CONTINUES
+    return cause, remedy
 
 
 def _replacements(job: FederatedJob) -> Iterator[tuple[str, str]]:
@@ -35,7 +41,8 @@ def _replacements(job: FederatedJob) -> Iterator[tuple[str, str]]:
     # A tally names the disrupted pod until a new one is ready; the list of stops keeps it for longer.
     tallies = (tally for tally in status.pod_tallies or () if tally.role == "client" and tally.disrupted_pod)
     for index in (index for tally in tallies for index in tally.indices):
-        stop, title = stops.get(index), program_title(job, "client", index)
+        stop = stops.get(index)
+        title = program_title(job, "client", index)
         if stop and stop.is_failure:
             continue
         event = "was evicted" if stop and stop.reason == Reason.EVICTED else "lost its pod"

@@ -1,4 +1,8 @@
-"""Turn a failed job into an exception."""
+"""Turn a failed job into the exception that the Python API raises.
+
+The exception has the cause, the remedy, and the traceback of the user's trainer. That is taken from the failures that
+clients have reported to the aggregator, or else from the end of their logs.
+"""
 
 import itertools
 import json
@@ -17,22 +21,26 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.observed import PodRole
 
 TAIL_LINES: Final = 200
-_START: Final = "Traceback (most recent call last):"
+_TRACEBACK: Final = re.compile(
+    r"Traceback \(most recent call last\):.*?(?=\n\d{4}-\d\d-\d\d|\n\d\d:\d\d|\n\{|\Z)", re.DOTALL
+)
+"""A traceback ends before the next line that begins with a date, a time or JSON."""
 
 
 def failure_of(source: Source, job: FederatedJob) -> JobFailedError:
     """Return the error of a failed job, with the last traceback of its clients."""
-    found, traceback = describe_source(source, job), ""
+    description = describe_source(source, job)
+    traceback = ""
     for read in (_reported, _logged):
         with suppress(FedjobError, ValueError):  # the failure matters more than its details
             traceback = traceback or read(source, job)
-    message = f"job {job.metadata.name} failed: {found.cause}"
-    return JobFailedError(message, reason=found.reason or "", remedy=found.remedy, traceback=traceback)
+    message = f"job {job.metadata.name} failed: {description.cause}"
+    return JobFailedError(message, reason=description.reason or "", remedy=description.remedy, traceback=traceback)
 
 
 def _reported(source: Source, job: FederatedJob) -> str:
-    failures = [each for each in passive(source).failures(job) if each.traceback]
-    failures = [each for each in failures if each.round > job.status.rounds.committed]
+    failures = [failure for failure in passive(source).failures(job) if failure.traceback]
+    failures = [failure for failure in failures if failure.round > job.status.rounds.committed]
     return failures[-1].traceback if failures else ""
 
 
@@ -41,21 +49,21 @@ def _logged(source: Source, job: FederatedJob) -> str:
     for role in (PodRole.CLIENT, PodRole.EVALUATOR):
         which = ProgramFilter(job=job.metadata.name, role=role)
         if isinstance(source, RunFolder):
-            found = _traceback(run_logs(source, which, follow=False, tail=TAIL_LINES))
+            traceback = _traceback(run_logs(source, which, follow=False, tail=TAIL_LINES))
         else:
-            found = _traceback(saved_logs(job, which, tail=TAIL_LINES))
-            found = found or _traceback(container_logs(source, which, tail=TAIL_LINES))
-        if found:
-            return found
+            traceback = _traceback(saved_logs(job, which, tail=TAIL_LINES))
+            traceback = traceback or _traceback(container_logs(source, which, tail=TAIL_LINES))
+        if traceback:
+            return traceback
     return ""
 
 
 def _traceback(lines: Iterable[LogLine]) -> str:
     """Return the last traceback of the first program that has one."""
-    for _, own in itertools.groupby(lines, key=lambda line: line.program):
-        text = "\n".join(_unpacked(line.line) for line in own)
-        if found := re.findall(rf"{re.escape(_START)}.*?(?=\n\d{{4}}-\d\d-\d\d|\n\d\d:\d\d|\n\{{|\Z)", text, re.DOTALL):
-            return str(found[-1])
+    for _, of_program in itertools.groupby(lines, key=lambda line: line.program):
+        text = "\n".join(_unpacked(line.line) for line in of_program)
+        if tracebacks := _TRACEBACK.findall(text):
+            return str(tracebacks[-1])
     return ""
 
 

@@ -1,4 +1,8 @@
-"""Read the inputs of a prediction."""
+"""Read the inputs of `fedjob predict` from files, objects or standard input, into a request for ``/predict``.
+
+That is the route of a client process or a model server. Numbers travel as a JSON ``body``. Images, and tables for a
+model that knows its columns, travel unchanged as ``files``, so that the client reads them as it did in training.
+"""
 
 import io
 import json
@@ -31,7 +35,7 @@ class Inputs:
     """Inputs to predict: a file, images, or held-out examples of the job."""
 
     inputs: Location | None
-    """File for `read_inputs`."""
+    """A file with a table, a JSON list or an npz array."""
     images: tuple[Location, ...]
     image_size: str | None
     is_inverted: bool
@@ -107,26 +111,27 @@ def _rows(path: Location, raw: bytes) -> list[Any]:
 
 
 def picture_files(paths: Iterable[Location]) -> Iterator[Location]:
-    """Yield each file, and the pictures below each folder in the order of their paths, without hidden ones."""
+    """Yield each file, and the images below each folder in the order of their paths, without hidden ones."""
     for path in paths:
         if isinstance(path, str) or not path.is_dir():
             yield path
             continue
         with file_errors(path, exit_code=EXIT_USAGE):
-            found = sorted(_pictures_below(path, {path.resolve()}))
-        if not found:
+            images = sorted(_images_below(path, {path.resolve()}))
+        if not images:
             raise _unusable(path, "has no pictures, such as PNG or JPEG files; name another folder, or each file")
-        yield from found
+        yield from images
 
 
-def _pictures_below(folder: Path, above: set[Path]) -> Iterator[Path]:
+def _images_below(folder: Path, above: set[Path]) -> Iterator[Path]:
     for path in folder.iterdir():
         if path.name.startswith((".", "__MACOSX")):
             continue
         if not path.is_dir():
-            yield from [path] * (path.suffix.lower() in PICTURE_ENDINGS)
+            if path.suffix.lower() in PICTURE_ENDINGS:
+                yield path
         elif (real := path.resolve()) not in above:  # a link may lead back
-            yield from _pictures_below(path, {*above, real})
+            yield from _images_below(path, {*above, real})
 
 
 def read_input(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:

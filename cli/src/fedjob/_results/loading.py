@@ -1,4 +1,4 @@
-"""The lines of Python that load a pulled model into a PyTorch module."""
+"""Write the lines of Python that `fedjob run` suggests for loading a pulled model into the user's PyTorch module."""
 
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._numerics.tensor_description import ModelDescription
@@ -6,11 +6,14 @@ from fedjob_protocol._numerics.tensor_description import ModelDescription
 
 def loading_lines(spec: FederatedJobSpec, description: ModelDescription | None, file: str) -> list[str]:
     """Return code that loads ``file``, in the format ``pt``, into the module ``net``."""
-    kind, state = description.loading if description else None, f"torch.load({file!r})"
+    kind = description.loading if description else None
+    state = f"torch.load({file!r})"
     if kind == "Peft":
         lines = ["import peft", f"peft.set_peft_model_state_dict(net, {state})"]
+    elif kind == "Part" or spec.model.exclude:  # the file lacks some of the module's tensors
+        lines = [f"net.load_state_dict({state}, strict=False)"]
     else:
-        lines = [f"net.load_state_dict({state}{', strict=False' if kind == 'Part' or spec.model.exclude else ''})"]
+        lines = [f"net.load_state_dict({state})"]
     lines.append("net.eval()")
     if spec.model.exclude:
         excluded = ", ".join(spec.model.exclude)

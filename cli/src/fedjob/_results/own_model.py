@@ -1,4 +1,9 @@
-"""Get one client's own model from its state folder. It passes through no aggregator, hub or operator."""
+"""Get one client's own model from its state folder, for `fedjob model pull --client`.
+
+A client's *own* model is the job's with that client's personal layers, or the one that it has trained alone. It passes
+through no aggregator, hub or operator: a child process puts it together from the checkpoint and the client's files. An
+`OwnModel` is its identity, which is also stored in the file.
+"""
 
 import json
 import tempfile
@@ -21,12 +26,14 @@ from fedjob_protocol.aggregator_api import RoundRecord
 
 
 def wanted_model(job: FederatedJob, client: str | int, checkpoint: str, *, is_alone: bool) -> OwnModel:
-    """Return the mark of a client's model; raise `UsageError` if the job has no such client or model."""
-    index, spec, name = _index_of(job, str(client)), job.spec, job.metadata.name
+    """Return the identity of a client's model; raise `UsageError` if the job has no such client or model."""
+    index = _index_of(job, str(client))
+    spec = job.spec
+    name = job.metadata.name
     if is_alone and not spec.training.local_baseline:
         raise UsageError(f"the clients of job {name} have not trained alone; run it with spec.training.localBaseline")
     if not (is_alone or spec.model.exclude):
-        other = f", or add {option('--alone', 'True')}" * bool(spec.training.local_baseline)
+        other = f", or add {option('--alone', 'True')}" if spec.training.local_baseline else ""
         raise UsageError(
             f"job {name} has no personal layers (spec.model.exclude), so all its clients have the job's model; omit "
             f"{option('--client')}{other}"
@@ -43,8 +50,8 @@ def _indices(job: FederatedJob) -> list[int]:
 def _index_of(job: FederatedJob, typed: str) -> int:
     indices = _indices(job)
     for name_of in (client_name, site_name, lambda _, index: str(index)):
-        if found := [index for index in indices if name_of(job, index) == typed]:
-            return found[0]
+        if matches := [index for index in indices if name_of(job, index) == typed]:
+            return matches[0]
     names = shortened([site_name(job, index) for index in indices], 8)
     raise UsageError(f"job {job.metadata.name} has no client {quote(typed)}; use an index, or one of {names}")
 
@@ -52,7 +59,7 @@ def _index_of(job: FederatedJob, typed: str) -> int:
 def read_own_model(
     source: Source,
     job: FederatedJob,
-    own: OwnModel,
+    wanted: OwnModel,
     checkpoint: bytes,
     records: Sequence[RoundRecord],
     state_dir: Path | None,
@@ -62,23 +69,24 @@ def read_own_model(
     Raises:
         FedjobError: If the client's state is not here, or has no such model.
     """
-    state_dir = (state_dir or _state_dir(source, job, own)).absolute()
-    answers = ((record.round, each) for record in records if record.round for each in record.contributors)
-    trained = [number for number, each in answers if each.client == own.index and each.examples]
-    state = state_dir / own.job_uid
-    if not (state / f"client-{own.index}").is_dir():
-        raise _absent(own, state_dir, has_trained=bool(trained))
+    state_dir = (state_dir or _state_dir(source, job, wanted)).absolute()
+    answers = ((record.round, update) for record in records if record.round for update in record.contributors)
+    trained = [number for number, update in answers if update.client == wanted.index and update.examples]
+    state = state_dir / wanted.job_uid
+    if not (state / f"client-{wanted.index}").is_dir():
+        raise _absent(wanted, state_dir, has_trained=bool(trained))
     with tempfile.TemporaryDirectory(prefix="fedjob-") as name, file_errors(scratch := Path(name)):
         (scratch / "shared").write_bytes(checkpoint)
         request = {
-            "own": dump(own),
+            "own": dump(wanted),
             "modelFile": str(scratch / "shared"),
             "exclude": job.spec.model.exclude,
             "state": str(state),
             # A user's algorithm may let a client answer without a training.
             "trainedRound": trained[-1] if trained and job.spec.strategy.traits is None else None,
         }
-        module, task = "fedjob_client._checks.own_model", "reading the client's state"
+        module = "fedjob_client._checks.own_model"
+        task = "reading the client's state"
         done = run_module(module, str(scratch / "own"), folder=scratch, task=task, text=json.dumps(request))
         if done.returncode:
             raise ResultError(done.stderr)
@@ -86,39 +94,42 @@ def read_own_model(
 
 
 def identified(job: FederatedJob, records: Sequence[RoundRecord], file: Path) -> tuple[str, OwnModel | None]:
-    """Return the digest of a file, and its mark if it is a client's; raise `FedjobError` unless it is of this job."""
+    """Return the digest of a file, and its identity if it is a client's; raise `FedjobError` for a foreign one."""
     with file_errors(file, exit_code=EXIT_USAGE):
         data = file.read_bytes()
     try:
-        digest, own = sha256_of(data), own_model_of(read_header(data).metadata)
+        digest = sha256_of(data)
+        identity = own_model_of(read_header(data).metadata)
     except (Refusal, ValueError):
         raise UsageError(f"{file} is not a whole model in the format safetensors; pull it in that format") from None
-    is_committed = (own.checkpoint if own else digest) in {record.digest for record in records}
-    if not is_committed or (own and own.index not in _indices(job)):
+    is_committed = (identity.checkpoint if identity else digest) in {record.digest for record in records}
+    if not is_committed or (identity and identity.index not in _indices(job)):
         raise UsageError(f"{file} is not a model of job {job.metadata.name}; name the run or job that it comes from")
-    return digest, own
+    return digest, identity
 
 
-def _state_dir(source: Source, job: FederatedJob, own: OwnModel) -> Path:
-    if client_group(job, own.index).external is not None:
-        command = f"fedjob-client export {job.metadata.name}{' --alone' * own.is_alone}"
-        raise UsageError(f"the {own.title} is only at its site; export it there with `{command}`")
+def _state_dir(source: Source, job: FederatedJob, wanted: OwnModel) -> Path:
+    if client_group(job, wanted.index).external is not None:
+        command = f"fedjob-client export {job.metadata.name}"
+        if wanted.is_alone:
+            command += " --alone"
+        raise UsageError(f"the {wanted.title} is only at its site; export it there with `{command}`")
     if isinstance(source, RunFolder):
         return source.path / "clients"
-    if claim := client_claims(job, pod_index(job, own.index)).get(STATE_VOLUME):
+    if claim := client_claims(job, pod_index(job, wanted.index)).get(STATE_VOLUME):
         guide = "docs/training/personal-models.md"
-        found = f"is on the claim {claim['metadata']['name']}; copy that to a folder, as {guide} shows"
+        place = f"is on the claim {claim['metadata']['name']}; copy that to a folder, as {guide} shows"
     else:
-        found = "has no claim (spec.clientState), so it ends with its pod; copy that pod's FEDJOB_STATE_DIR to a folder"
-    raise UsageError(f"the {own.title} {found}, and name the folder with {option('--state-dir')}")
+        place = "has no claim (spec.clientState), so it ends with its pod; copy that pod's FEDJOB_STATE_DIR to a folder"
+    raise UsageError(f"the {wanted.title} {place}, and name the folder with {option('--state-dir')}")
 
 
-def _absent(own: OwnModel, state_dir: Path, *, has_trained: bool) -> ResultError:
+def _absent(wanted: OwnModel, state_dir: Path, *, has_trained: bool) -> ResultError:
     if not has_trained:
-        return ResultError(f"there is no {own.title}: it has not trained up to this round; choose another client")
+        return ResultError(f"there is no {wanted.title}: it has not trained up to this round; choose another client")
     jobs = sorted({folder.parent.name for folder in state_dir.glob("*/client-*")})
-    if jobs and own.job_uid not in jobs:
-        found = f"has the state of another job ({shortened(jobs, 3)}), not of {own.job_uid}"
-        return ResultError(f"{state_dir} {found}; use the folder that this job has written")
-    lacking = state_dir / own.job_uid / f"client-{own.index}"
-    return ResultError(f"the state of {own.client} is lost or elsewhere: there is no folder {lacking}; restore it")
+    if jobs and wanted.job_uid not in jobs:
+        problem = f"has the state of another job ({shortened(jobs, 3)}), not of {wanted.job_uid}"
+        return ResultError(f"{state_dir} {problem}; use the folder that this job has written")
+    lacking = state_dir / wanted.job_uid / f"client-{wanted.index}"
+    return ResultError(f"the state of {wanted.client} is lost or elsewhere: there is no folder {lacking}; restore it")

@@ -1,4 +1,8 @@
-"""Count and draw the examples of a job's clients, before anything is trained."""
+"""Count and draw the examples of a job's clients before anything is trained, for `fedjob partition`.
+
+A child process reads the data as the clients would, and returns each client's *share*: its examples by class. A custom
+trainer may load other data than the manifest names, so its group is counted only on a hopeful assumption, with a note.
+"""
 
 from collections.abc import Sequence
 from itertools import cycle
@@ -34,19 +38,21 @@ def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     Raises:
         DataError: If the data cannot be read or divided.
     """
-    (certain, own), unknown = survey_request(job), survey_request(job, is_hopeful=True)[1]
-    hoped, notes = [name for name in own if name not in unknown], []
+    certain, uncertain_groups = survey_request(job)
+    _, unknown = survey_request(job, is_hopeful=True)
+    hoped = [name for name in uncertain_groups if name not in unknown]
+    notes = []
     try:
         survey = count_examples(job, home, is_hopeful=True)[0]
     except DataError as error:
         if not hoped:
             raise
         # A trainer with its own loader may use the name of a data set for files in another layout.
-        found = f"{error.message} (a trainer with its own loader may not need this)"
+        problem = f"{error.message} (a trainer with its own loader may not need this)"
         if not certain.clients:
-            raise DataError(f"{job.metadata.name}: the examples cannot be counted: {found}") from error
+            raise DataError(f"{job.metadata.name}: the examples cannot be counted: {problem}") from error
         survey = count_examples(job, home)[0]
-        notes.append(f"the examples of {', '.join(hoped)} cannot be counted: {found}")
+        notes.append(f"the examples of {', '.join(hoped)} cannot be counted: {problem}")
     else:
         if hoped:
             notes.append(f"the counts of {', '.join(hoped)} hold if the trainer uses the manifest's dataset as it is")
@@ -59,12 +65,13 @@ def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -
     Raises:
         DataError: If the data cannot be read or divided.
     """
-    request, own = survey_request(job, is_hopeful=is_hopeful)
+    request, unknown_groups = survey_request(job, is_hopeful=is_hopeful)
     if not request.clients:
-        found = "all groups have their own trainer, and their data are at other sites or are no dataset of fedjob"
+        cause = "all groups have their own trainer, and their data are at other sites or are no dataset of fedjob"
         remedy = "to count them, name a dataset such as npz in spec.data.name; to divide it, set spec.data.partition"
-        raise DataError(f"{job.metadata.name}: {found}; {remedy}")
-    if (sites := federation_group(job.spec)) and sites.name not in own and (problem := data_at_sites(job)):
+        raise DataError(f"{job.metadata.name}: {cause}; {remedy}")
+    sites = federation_group(job.spec)
+    if sites and sites.name not in unknown_groups and (problem := data_at_sites(job)):
         raise UsageError(problem)
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
@@ -75,7 +82,7 @@ def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -
         survey = Survey.model_validate_json(done.stdout)
     except ValidationError as error:
         raise DataError(f"unexpected output while reading the data: {done.stdout[:200]!r}") from error
-    return survey, own
+    return survey, unknown_groups
 
 
 def survey_request(job: FederatedJob, *, is_hopeful: bool = False) -> tuple[SurveyRequest, list[str]]:
@@ -85,21 +92,24 @@ def survey_request(job: FederatedJob, *, is_hopeful: bool = False) -> tuple[Surv
     """
     accepted = with_layout(job)
     groups = job.spec.client_groups
-    own = {group.name for group in groups if group.trainer}
+    unknown_groups = {group.name for group in groups if group.trainer}
     if is_hopeful:
-        own -= {group.name for group in groups if _has_data_set(job, group)}
-    elif len(own) == len(groups):  # then the manifest's data can only be meant for them
-        own = {group.name for group in groups if not _is_divided(job, group)}
+        unknown_groups -= {group.name for group in groups if _has_data_set(job, group)}
+    elif len(unknown_groups) == len(groups):  # then the manifest's data can only be meant for them
+        unknown_groups = {group.name for group in groups if not _is_divided(job, group)}
     clients = []
     for entry in accepted.status.layout:
-        for index in range(entry.first, entry.first + entry.count) if entry.group not in own else ():
+        if entry.group in unknown_groups:
+            continue
+        for index in range(entry.first, entry.first + entry.count):
             config = client_config(accepted, role=PodRole.CLIENT, index=index)
             clients.append(SurveyedClient(index=index, name=config.name, data=config.data))
-    return SurveyRequest(
+    request = SurveyRequest(
         model=None if job.spec.client_groups[0].trainer else job.spec.model.name,
         seed=job.spec.seed,
         clients=tuple(clients),
-    ), sorted(own)
+    )
+    return request, sorted(unknown_groups)
 
 
 def _is_divided(job: FederatedJob, group: ClientGroup) -> bool:
@@ -160,7 +170,8 @@ def draw(survey: Survey, file: Path, *, title: str) -> None:
         raise UsageError(f"--plot shows at most {MAX_BARS} clients, the job has {len(shares)}")
     classes = class_count(shares)
     counts = np.array([padded(share, classes) for share in shares])
-    sizes, names = [share.examples for share in shares], [share.name for share in shares]
+    sizes = [share.examples for share in shares]
+    names = [share.name for share in shares]
     figure = Figure(figsize=(10, 1.8 + ROW_INCHES * len(shares)), layout="constrained")
     axes = figure.add_subplot(title=f"{title}: {len(shares)} clients, {sum(sizes)} examples", xlabel="examples")
     axes.bar_label(axes.barh(names, sizes, color="none" if classes else "grey"), fmt="%d", padding=4)

@@ -1,4 +1,9 @@
-"""Predict with a committed model."""
+"""Predict with a committed model, for `fedjob predict` and `Run.predict`.
+
+This package runs no model itself. It sends the inputs to the route ``/predict``: of a model server if the job has one
+on a cluster, and otherwise of a client process that it starts here for this purpose. Many inputs take several requests,
+whose replies are joined.
+"""
 
 import json
 import os
@@ -56,12 +61,12 @@ def prediction(
     check_has_model(source, job)
     if inputs.id_column is not None and (inputs.inputs is None or examples_kind(job) or job.status.survey is None):
         raise UsageError("--id needs a table in --inputs, and a job with the dataset table; omit it")
-    found, names = _answer(source, job, inputs, which, code, model)
-    if inputs.id_column is not None and "ids" not in found:
+    reply, names = _answer(source, job, inputs, which, code, model)
+    if inputs.id_column is not None and "ids" not in reply:
         raise ResultError("the model server is too old for --id; add --checkpoint ROUND to predict on this machine")
     if job_traits(job).outcome is Outcome.SURVIVAL:
-        found["scale"] = LOG_HAZARD_RATIO
-    return found, names
+        reply["scale"] = LOG_HAZARD_RATIO
+    return reply, names
 
 
 def _answer(
@@ -72,36 +77,40 @@ def _answer(
             other = option("--text" if examples_kind(job) == TEXTS else "--image")
             raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
         if job.spec.serve.replicas and which is None and model is None:
-            return _served(ClusterJob(source.cluster, source.name), job, inputs)
-    return _here(source, job, inputs, choose_round(job, which) if model is None else model, code)
+            return _predict_on_server(ClusterJob(source.cluster, source.name), job, inputs)
+    return _predict_here(source, job, inputs, choose_round(job, which) if model is None else model, code)
 
 
-def _here(source: Source, job: FederatedJob, inputs: Inputs, model: int | Path | bytes, code: Code | None) -> Predicted:
+def _predict_here(
+    source: Source, job: FederatedJob, inputs: Inputs, model: int | Path | bytes, code: Code | None
+) -> Predicted:
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fedjob-")))
         file = _model_file(source, job, model, scratch)
-        ask, records = _question(job, inputs), source.rounds(job)
+        ask = _prepared_requests(job, inputs)
+        records = source.rounds(job)
         if isinstance(model, int):
-            digest, own = next((record.digest for record in records if record.round == model), None), None
+            digest = next((record.digest for record in records if record.round == model), None)
+            owner = None
         else:
-            digest, own = identified(job, records, file)
+            digest, owner = identified(job, records, file)
         if digest is None:
             raise ResultError(f"the round log of {source.target} has no round {model!r}")
-        if own is None and (exclude := job.spec.model.exclude):
+        if owner is None and (exclude := job.spec.model.exclude):
             message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
             remedy = f"pull a client's model with {option('--client')}, and pass it as {option('--model')}"
             warn(f"note: spec.model.exclude: {message}; {remedy}")
         trainer_path = code.write(scratch) if code else None
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=trainer_path)
-        if own is not None:  # that client's trainer, held-out examples and units
-            its = client_config(job, role=PodRole.CLIENT, index=own.index, trainer_path=trainer_path)
-            config = config.model_copy(update={name: getattr(its, name) for name in _OF_THE_CLIENT})
+        if owner is not None:  # that client's trainer, held-out examples and units
+            of_owner = client_config(job, role=PodRole.CLIENT, index=owner.index, trainer_path=trainer_path)
+            config = config.model_copy(update={name: getattr(of_owner, name) for name in _OF_THE_CLIENT})
         if config.trainer is not None and code is None:
             message = f"needs the code of {config.trainer}; set its folder with {option('--trainer-path')}"
             cells = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None
-            raise UsageError(
-                f"{source.target} {message}" + (f" (it is in {cells})" if cells and cells.exists() else "")
-            )
+            if cells and cells.exists():
+                message += f" (it is in {cells})"
+            raise UsageError(f"{source.target} {message}")
         if isinstance(source, ClusterJob):  # this machine may lack the cluster's GPUs
             config = config.model_copy(update={"device": Device.AUTO})
         client = stack.enter_context(
@@ -122,24 +131,24 @@ def _model_file(source: Source, job: FederatedJob, model: int | Path | bytes, sc
     return file
 
 
-def _served(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
+def _predict_on_server(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
     servers = source.ready_pods(job, "server")
     if not servers:
         hint = "wait for it, or download the model with `fedjob model pull`"
         raise ClusterError(f"job {source.name} has no server that is ready; {hint}")
-    found = _question(job, inputs)(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part))
+    reply = _prepared_requests(job, inputs)(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part))
     records: list[RoundRecord] = []
     if job.status.survey is not None:
         with suppress(FedjobError):  # the aggregator of a finished job may be gone; then labels show as keys
             records = source.rounds(job, limit=1)
-    return found, _class_names(job, records)
+    return reply, _class_names(job, records)
 
 
 def _takes_files(job: FederatedJob) -> bool:
     return job.status.survey is not None or job.status.columns is not None
 
 
-def _question(job: FederatedJob, inputs: Inputs) -> Callable[[Send], dict[str, Any]]:
+def _prepared_requests(job: FederatedJob, inputs: Inputs) -> Callable[[Send], dict[str, Any]]:
     """Check the inputs, and return a function that gets their answer, in several requests if they are many."""
     if examples_kind(job):
         parts, shown = example_requests(job, inputs)
@@ -154,16 +163,16 @@ def _question(job: FederatedJob, inputs: Inputs) -> Callable[[Send], dict[str, A
 
 
 def _ask(send: Send, parts: Iterator[dict[str, Any]]) -> dict[str, Any]:
-    found = _parsed(send(next(parts)))
+    reply = _parsed(send(next(parts)))
     for part in parts:
         more = _parsed(send(part))
         if not more.get("outputs"):  # there are no further held-out examples
             break
-        if "files" in part and more.get("notes") == found.get("notes"):
+        if "files" in part and more.get("notes") == reply.get("notes"):
             more.pop("notes", None)
         for name in more.keys() & {"outputs", "probabilities", "notes", "labels", "inputs", "ids"}:
-            found.setdefault(name, []).extend(more[name])
-    return found
+            reply.setdefault(name, []).extend(more[name])
+    return reply
 
 
 def _parsed(raw: bytes) -> dict[str, Any]:
@@ -178,5 +187,12 @@ def _class_names(job: FederatedJob, records: list[RoundRecord]) -> dict[str, str
     if survey := next((record.survey for record in records if record.survey), None):
         return class_names(survey.sites)
     classes = job.spec.data.parameters.get("classes") if job.spec.data and job.status.columns else None
-    names = enumerate(classes if isinstance(classes, list) else ())
-    return {str(number): ("no", "yes")[name] if isinstance(name, bool) else str(name) for number, name in names}
+    if not isinstance(classes, list):
+        return {}
+    return {str(number): _class_name(name) for number, name in enumerate(classes)}
+
+
+def _class_name(listed: object) -> str:
+    if isinstance(listed, bool):  # YAML reads a bare yes or no so
+        return "yes" if listed else "no"
+    return str(listed)

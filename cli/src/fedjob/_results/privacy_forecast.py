@@ -1,4 +1,8 @@
-"""Tell what a job with differential privacy would spend, before anything is trained."""
+"""Forecast the epsilon that a job with differential privacy would spend, when its manifest is checked.
+
+The seed fixes which rounds select each client, so the accountant can be run in advance. With the unit Record, the
+result also depends on a client's number of examples. Where those cannot be counted here, a few sizes are assumed.
+"""
 
 import math
 from collections import defaultdict
@@ -32,11 +36,11 @@ class Outlook:
     """The spending of the client that spends most."""
 
     examples: int | None
-    """Its training examples; ``None`` for the unit Client."""
+    """The client's number of training examples; ``None`` for the unit Client."""
     trainings: int
-    """Rounds that select it."""
+    """The number of rounds that select the client."""
     epsilon: float
-    """After all rounds, if no budget ended the job."""
+    """The epsilon after all rounds, if no budget ended the job."""
     rounds: int
     """Rounds after which the job ends with its settings."""
     needed_noise: float | None
@@ -53,9 +57,9 @@ class Forecast:
     noise_multiplier: float
     rounds: int
     known: Outlook | None
-    """Of all clients, or with the unit Record of those whose examples can be counted here."""
+    """The outlook over all clients, or with the unit Record over those whose examples can be counted here."""
     assumed: tuple[Outlook, ...] = ()
-    """For the other clients, by their number of examples."""
+    """The outlooks for the other clients, by their assumed number of examples."""
 
     def lines(self) -> Iterator[str]:
         """Yield the forecast as text."""
@@ -91,7 +95,8 @@ class _Client(NamedTuple):
 
 def forecast(job: FederatedJob, home: Path) -> Forecast | None:
     """Return the forecast of a job whose relative paths start at ``home``; ``None`` without differential privacy."""
-    spec, settings = job.spec, settings_of(job.spec)
+    spec = job.spec
+    settings = settings_of(job.spec)
     if settings is None:
         return None
     selected = _selections(job)
@@ -113,27 +118,31 @@ def forecast(job: FederatedJob, home: Path) -> Forecast | None:
     )
 
 
-def tell(found: Forecast) -> None:
+def tell(expected: Forecast) -> None:
     """Report a forecast, and warn if the budget ends the job early."""
-    for line in found.lines():
+    for line in expected.lines():
         inform(line)
-    if found.known and (rounds := found.known.rounds) < found.rounds:
-        end = f"ends the job after {rounds} of {found.rounds} rounds" if rounds else "is too small for the first round"
-        remedy = f"raise noiseMultiplier to {noise:g}" if (noise := found.known.needed_noise) else "raise maxEpsilon"
+    if expected.known and (rounds := expected.known.rounds) < expected.rounds:
+        end = (
+            f"ends the job after {rounds} of {expected.rounds} rounds" if rounds else "is too small for the first round"
+        )
+        remedy = f"raise noiseMultiplier to {noise:g}" if (noise := expected.known.needed_noise) else "raise maxEpsilon"
         warn(f"warning: the privacy budget {end}; for all rounds, {remedy}")
 
 
 def _selections(job: FederatedJob) -> Mapping[int, Sequence[int]]:
     """Return the rounds of each client that is ever selected; all rounds if there are too many to compute."""
-    spec, clients = job.spec, tuple(wanted_clients(with_layout(job)))
-    count, numbers = clients_per_round(spec) + over_select(spec), range(1, spec.rounds + 1)
+    spec = job.spec
+    clients = tuple(wanted_clients(with_layout(job)))
+    count = clients_per_round(spec) + over_select(spec)
+    numbers = range(1, spec.rounds + 1)
     if count >= len(clients) or len(clients) * spec.rounds > MAX_RANKS:
         return dict.fromkeys(clients, numbers)
-    found = defaultdict(list)
+    selected = defaultdict(list)
     for number in numbers:
         for index in select(seed=spec.seed, round_number=number, resample=0, candidates=clients, count=count):
-            found[index].append(number)
-    return {index: tuple(rounds) for index, rounds in found.items()}
+            selected[index].append(number)
+    return {index: tuple(rounds) for index, rounds in selected.items()}
 
 
 def _examples(job: FederatedJob, home: Path) -> dict[int, int]:
@@ -148,12 +157,18 @@ def _examples(job: FederatedJob, home: Path) -> dict[int, int]:
 
 
 def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_Client]) -> Outlook:
-    noise, delta, budget = settings.noise_multiplier, settings.delta, settings.max_epsilon
-    spendings, end, needed = [], spec.rounds, 0.0
+    noise = settings.noise_multiplier
+    delta = settings.delta
+    budget = settings.max_epsilon
+    spendings = []
+    end = spec.rounds
+    needed = 0.0
     for examples, rounds in dict.fromkeys(clients):
-        rate, steps = (
-            (1.0, 1) if examples is None else record_steps(examples, spec.training.batch_size, spec.training.epochs)
-        )
+        if examples is None:  # the whole update counts, once in a round
+            rate = 1.0
+            steps = 1
+        else:
+            rate, steps = record_steps(examples, spec.training.batch_size, spec.training.epochs)
         spendings.append((spent(rate, noise, len(rounds) * steps, delta), len(rounds), examples))
         # The job ends once any client lacks the budget for another round, even if no later round selects it.
         reserved = (len(rounds) + (rounds[-1] < spec.rounds)) * steps

@@ -172,7 +172,8 @@ def usual_seconds(status: FederatedJobStatus) -> float | None:
 
 def slow_round(status: FederatedJobStatus, now: datetime) -> str | None:
     """Compare the current round with the last ones, if it takes much longer."""
-    current, usual = status.current_round, usual_seconds(status)
+    current = status.current_round
+    usual = usual_seconds(status)
     if current is None or current.state is not IntentState.OPEN or current.started_at is None:
         return None
     spent = (now - current.started_at).total_seconds()

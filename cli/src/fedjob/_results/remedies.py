@@ -1,4 +1,4 @@
-"""Choose the next step for a reason and its message. Pure.
+"""Choose the next step that `fedjob describe` suggests, from the reason and the message in a job's status.
 
 One reason can have several repairs, which only the words of Kubernetes tell apart.
 """
@@ -154,19 +154,18 @@ _NEVER_SERVED: Final = re.compile(r"(?:Crashed|Terminated): |(?::| is) starting"
 
 def root_cause(reason: str | None, message: str) -> Reason | None:
     """Return the reason of the pod that a job waits for, or else the job's; ``None`` if it is unknown."""
-    if reason in _CONSEQUENCES and (found := _CAUSE.search(message)):
-        return Reason(found[1])
+    if reason in _CONSEQUENCES and (match := _CAUSE.search(message)):
+        return Reason(match[1])
     return Reason(reason) if reason in set(Reason) else None
 
 
 def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str) -> str:
     """Return the next step, with `target` as the job in its commands; empty if nothing is wrong."""
-    cause, status = root_cause(reason, message), job.status
+    cause = root_cause(reason, message)
+    status = job.status
     if cause is None:
         return ""
-    matches = ((re.search(pattern, message), text) for pattern, text in _SPECIFIC.get(cause, {}).items())
-    specific = (text.format(*found.groups(), target=target) for found, text in matches if found)
-    remedy = next(specific, cause.remedy.replace("NAME", target))
+    remedy = _matching_remedy(cause, message, target)
     if cause is Reason.WAITING_FOR_CLIENTS and has_external(job):
         remedy = f"{remedy} {_OF_SITES}"
     if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
@@ -188,6 +187,14 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
     if "(given up)" in message:
         return f"{remedy} To try lost clients again: `fedjob stop {target}`, then `fedjob resume {target}`."
     return remedy
+
+
+def _matching_remedy(cause: Reason, message: str, target: str) -> str:
+    """Return the first specific remedy whose pattern is in the message, or else the general one of the cause."""
+    for pattern, remedy in _SPECIFIC.get(cause, {}).items():
+        if match := re.search(pattern, message):
+            return remedy.format(*match.groups(), target=target)
+    return cause.remedy.replace("NAME", target)
 
 
 def _replaces_command(job: FederatedJob) -> bool:

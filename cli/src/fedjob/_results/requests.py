@@ -1,4 +1,8 @@
-"""Divide the inputs of a prediction among requests to ``/predict``, each of which is answered in time."""
+"""Divide the inputs of `fedjob predict` among requests to the route ``/predict`` of a client or a model server.
+
+The route limits both the size of a request and its time. So rows are divided by their bytes, images and texts go in
+small batches, and each text that a model has to continue goes alone.
+"""
 
 import json
 import tempfile
@@ -23,32 +27,34 @@ from fedjob_protocol.wire import printable
 Requests: TypeAlias = Iterator[dict[str, Any]]
 """The ``body`` or the ``files`` of each request."""
 EXAMPLES: Final = 32
-"""Pictures or texts to classify in one request."""
+"""The most images or texts to classify in one request."""
 CONTINUATIONS: Final = 1
 FORM_BYTES: Final = 16 << 20
 
 
 def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[Any]]:
-    """Return the requests for a model of pictures or texts, and the name or text of each input.
+    """Return the requests for a model of images or texts, and the name or text of each input.
 
     Raises:
         FedjobError: If the inputs are of another kind, or cannot be read.
     """
-    has_pictures, file = examples_kind(job) == IMAGES, inputs.inputs
-    own, other = ("--image", "--text") if has_pictures else ("--text", "--image")
+    takes_images = examples_kind(job) == IMAGES
+    file = inputs.inputs
     if inputs.image_size or inputs.is_inverted:
-        given = option("--image-size" if inputs.image_size else "--invert")
-        raise UsageError(f"this model prepares its inputs as in training; omit {given}")
-    if (inputs.texts or file) if has_pictures else inputs.images:
-        wrong = option("--inputs" if has_pictures and file else other)
-        raise UsageError(f"this model takes {'pictures' if has_pictures else 'texts'}; use {option(own)}, not {wrong}")
+        needless = option("--image-size" if inputs.image_size else "--invert")
+        raise UsageError(f"this model prepares its inputs as in training; omit {needless}")
+    if takes_images and (inputs.texts or file):
+        wrong = option("--inputs" if file else "--text")
+        raise UsageError(f"this model takes pictures; use {option('--image')}, not {wrong}")
+    if not takes_images and inputs.images:
+        raise UsageError(f"this model takes texts; use {option('--text')}, not {option('--image')}")
     if file and inputs.texts:
         raise UsageError(f"use {option('--inputs')} or {option('--text')}, not both")
-    most = CONTINUATIONS if job_traits(job).generates_text else EXAMPLES
+    batch_size = CONTINUATIONS if job_traits(job).generates_text else EXAMPLES
     if inputs.are_samples:
-        starts = range(0, max(inputs.samples, 1), most)
-        return ({"body": {"samples": min(most, inputs.samples - at), "start": at}} for at in starts), []
-    if has_pictures:
+        starts = range(0, max(inputs.samples, 1), batch_size)
+        return ({"body": {"samples": min(batch_size, inputs.samples - start), "start": start}} for start in starts), []
+    if takes_images:
         paths = [*picture_files(inputs.images)]
         for path in paths:  # before the model is loaded
             if isinstance(path, Path) and str(path) != "-" and not path.exists():
@@ -56,19 +62,21 @@ def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[
         names = [printable(str(path)) for path in paths]
         return picture_requests(zip(names, map(read_input, paths), strict=True), FORM_BYTES), names
     texts = _texts_in(job, file) if file else [*inputs.texts]
-    return json_requests(texts, most), texts
+    return json_requests(texts, batch_size), texts
 
 
 def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
     """Let the client program read a file, as it reads those of the sites."""
-    raw, parameters = read_input(path, MAX_TABLE_BYTES), server_config(job, digest=sha256_of(b"")).data.parameters
+    raw = read_input(path, MAX_TABLE_BYTES)
+    parameters = server_config(job, digest=sha256_of(b"")).data.parameters
     with suppress(ValueError):
         if raw.lstrip().startswith(b"[") and (listed := json.loads(raw)):
             return list(listed)
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         with file_errors(copy := Path(scratch, "inputs")):
             copy.write_bytes(raw)  # the path may be a pipe
-        arguments, text = (str(copy), Path(path).name), json.dumps(parameters)
+        arguments = (str(copy), Path(path).name)
+        text = json.dumps(parameters)
         done = run_module("fedjob_client._checks.texts", *arguments, folder=Path(), task="reading the texts", text=text)
     if done.returncode:
         raise UsageError(done.stderr)
@@ -76,10 +84,12 @@ def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
 
 
 def picture_requests(files: Iterable[tuple[str, bytes]], most_bytes: int) -> Requests:
-    """Yield forms. A larger picture goes alone."""
+    """Yield forms with up to ``most_bytes`` of images. A larger image goes alone."""
     form: dict[str, bytes] = {}
     for name, content in files:
-        if name in form or len(form) == EXAMPLES or (form and sum(map(len, [content, *form.values()])) > most_bytes):
+        size = len(content) + sum(map(len, form.values()))
+        is_full = len(form) == EXAMPLES or size > most_bytes
+        if form and (is_full or name in form):
             yield {"files": form}
             form = {}
         form[name] = content
@@ -91,8 +101,10 @@ def json_requests(rows: Sequence[Any], most: int | None = None) -> Requests:
     start = size = 0
     for number, row in enumerate(rows):
         length = len(json.dumps(row)) + len(", ")
-        if size and (number - start == most or size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }')):
+        is_too_large = size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }')
+        if size and (number - start == most or is_too_large):
             yield {"body": {"inputs": rows[start:number]}}
-            start, size = number, 0
+            start = number
+            size = 0
         size += length
     yield {"body": {"inputs": rows[start:]}}

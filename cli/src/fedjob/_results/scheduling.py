@@ -1,4 +1,4 @@
-"""Choose the next step from the scheduler's message. Pure.
+"""Choose the advice of `fedjob describe` for a pod without a node, from the message of Kubernetes' scheduler.
 
 The message counts the nodes by the first filter that refused each. Nodes that a late filter refused have passed the
 earlier ones, so the late cause matters, and the taint of a control plane does not. Selectors and the place of a volume
@@ -68,10 +68,14 @@ _END: Final = re.compile(r"preemption: |; ")
 
 def scheduling_remedy(cause: Reason, message: str) -> str:
     """Return the next step for the first pod in a message that has no node."""
-    own = _END.split(_REASON.split(message, maxsplit=1)[-1], maxsplit=1)[0]
-    patterns = _REMEDIES.items() if cause is Reason.UNSCHEDULABLE else ()
-    found = (text.format(*match.groups()) for pattern, text in patterns if (match := re.search(pattern, own)))
-    remedy = next(found, cause.remedy)
-    if re.search(_CORDONED, own) and _UNCORDON not in remedy:
+    after_reason = _REASON.split(message, maxsplit=1)[-1]
+    verdict = _END.split(after_reason, maxsplit=1)[0]
+    remedy = cause.remedy
+    if cause is Reason.UNSCHEDULABLE:
+        for pattern, text in _REMEDIES.items():
+            if match := re.search(pattern, verdict):
+                remedy = text.format(*match.groups())
+                break
+    if re.search(_CORDONED, verdict) and _UNCORDON not in remedy:
         return f"{remedy} If a cordoned node would do, open it again: {_UNCORDON}."
     return remedy

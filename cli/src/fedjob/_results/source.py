@@ -1,4 +1,8 @@
-"""The two places that a job can be in."""
+"""Find a job by what the user has typed: the folder of a run on this machine, or a name on a cluster.
+
+Both kinds of `Source` load the job, its rounds and its models with the same methods. On a cluster, rounds and models
+are read through the job's aggregator, which may have to be started for that.
+"""
 
 from pathlib import Path
 from typing import TypeAlias

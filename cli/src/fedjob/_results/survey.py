@@ -47,7 +47,8 @@ def contents(survey: TableSurvey) -> Iterator[str]:
 def _example_contents(survey: TableSurvey) -> Iterator[str]:
     """Yield a line for each site with images or texts, with the training examples of its classes."""
     for site in survey.sites:
-        summary, label = site.summary, site.summary.label
+        summary = site.summary
+        label = site.summary.label
         levels = {level.key: f"{level.name} {level.rows}" for level in label.levels}
         classes = [levels[key] for key in in_order(levels)]
         if label.has_rare:

@@ -1,4 +1,8 @@
-"""Experiment tracking: pass the rounds of a job on to TensorBoard and MLflow."""
+"""Pass the metrics of a job's rounds on to TensorBoard and MLflow, for ``--tensorboard`` and ``--mlflow``.
+
+A *tracker* writes to one of them. During `fedjob run`, `Tracking` polls the run's round log in a thread and feeds the
+trackers; `fedjob rounds` feeds them afterwards. Both libraries are optional, and imported only when used.
+"""
 
 import json
 import os
@@ -99,7 +103,9 @@ class MlflowRun:
 
     def __init__(self, uri: str, job: FederatedJob, name: str) -> None:
         self.destination = uri or "MLflow"
-        self._uri, self._job, self._name = uri, job, name
+        self._uri = uri
+        self._job = job
+        self._name = name
         self._client: Any = None
         self._run = ""
 
@@ -121,12 +127,13 @@ class MlflowRun:
         from mlflow import MlflowClient  # noqa: PLC0415 - optional
         from mlflow.entities import Param  # noqa: PLC0415 - optional
 
-        client, job = MlflowClient(self._uri or None), self._job
-        found = client.get_experiment_by_name(job.metadata.name)
-        experiment = found.experiment_id if found else client.create_experiment(job.metadata.name)
+        client = MlflowClient(self._uri or None)
+        job = self._job
+        existing = client.get_experiment_by_name(job.metadata.name)
+        experiment = existing.experiment_id if existing else client.create_experiment(job.metadata.name)
         self._run = client.create_run(experiment, run_name=self._name).info.run_id
         settings = [
-            Param(_allowed(path), json.dumps(value)[:MAX_PARAMETER]) for path, value in fields_of(dump(job)["spec"])
+            Param(_mlflow_name(path), json.dumps(value)[:MAX_PARAMETER]) for path, value in fields_of(dump(job)["spec"])
         ]
         for first in range(0, len(settings), MAX_PARAMETERS):
             client.log_batch(self._run, params=settings[first : first + MAX_PARAMETERS])
@@ -138,18 +145,18 @@ class MlflowRun:
         from mlflow.entities import Metric  # noqa: PLC0415 - optional
 
         values = [
-            Metric(_allowed(name), value, int(record.committed_at.timestamp() * 1000), record.round)
+            Metric(_mlflow_name(name), value, int(record.committed_at.timestamp() * 1000), record.round)
             for record in records
             for name, value in scalars(record)
         ]
-        with self._named():
+        with self._in_run():
             for first in range(0, len(values), MAX_METRICS):
                 self._client.log_batch(self._run, metrics=values[first : first + MAX_METRICS])
 
     def finish(self, job: FederatedJob, model: Path | None) -> None:
         """Record the result and the digest, store the best model, and end the run."""
         status = job.status
-        with self._named():
+        with self._in_run():
             if status.model:
                 self._client.set_tag(self._run, "digest", status.model.digest)
             ended = {Phase.COMPLETE: "FINISHED", Phase.FAILED: "FAILED"}.get(status.phase, "KILLED")
@@ -165,7 +172,7 @@ class MlflowRun:
             self._client.set_terminated(self._run, ended)
 
     @contextmanager
-    def _named(self) -> Iterator[None]:
+    def _in_run(self) -> Iterator[None]:
         """Create the run if there is none, and convert any error of the library, which has no common class for them."""
         try:
             self._probe()
@@ -214,12 +221,12 @@ def trackers_of(job: FederatedJob, name: str, events: Path | None, mlflow: str |
         FedjobError: If one cannot be used.
     """
     check_trackers(events, mlflow)
-    found: list[Tracker] = []
+    trackers: list[Tracker] = []
     if events is not None:
-        found.append(EventFile(events / name))
+        trackers.append(EventFile(events / name))
     if mlflow is not None:
-        found.append(MlflowRun(mlflow, job, name))
-    return found
+        trackers.append(MlflowRun(mlflow, job, name))
+    return trackers
 
 
 class Tracking:
@@ -233,9 +240,11 @@ class Tracking:
     """
 
     def __init__(self, folder: RunFolder, trackers: Iterable[Tracker]) -> None:
-        self._folder, self._trackers = folder, list(trackers)
+        self._folder = folder
+        self._trackers = list(trackers)
         self._known = 1  # the initial model has no metrics
-        self._has_ended, self._is_abandoned = Flag(), Flag()
+        self._has_ended = Flag()
+        self._is_abandoned = Flag()
         self._thread = observed_thread(self._run)
         if self._trackers:
             self._thread.start()
@@ -254,8 +263,8 @@ class Tracking:
     def close(self) -> None:
         """Pass on the last rounds and the result for a limited time, and warn if that is not enough."""
         if self._is_busy_after(LAST_SECONDS):
-            found = f"stopped waiting for {self._destinations()}: the last rounds or the model may be missing there"
-            warn(f"fedjob: {found}; get them from {self._folder.path} with `fedjob rounds` and `fedjob model pull`")
+            problem = f"stopped waiting for {self._destinations()}: the last rounds or the model may be missing there"
+            warn(f"fedjob: {problem}; get them from {self._folder.path} with `fedjob rounds` and `fedjob model pull`")
 
     def _is_busy_after(self, seconds: float) -> bool:
         self._has_ended.set()
@@ -270,7 +279,8 @@ class Tracking:
         while not self._has_ended.wait(LOOK_SECONDS):
             self._pass_on()
         self._pass_on()
-        job, model = self._folder.load(), None
+        job = self._folder.load()
+        model = None
         if kept := job.status.best or job.status.model:
             with suppress(FedjobError):  # it was deleted
                 model = self._folder.checkpoint(job, kept.round)
@@ -292,7 +302,7 @@ class Tracking:
                 warn(f"fedjob: {failure}; {hint}")
 
 
-def _allowed(name: str) -> str:
+def _mlflow_name(name: str) -> str:
     """Return a name with the characters that MLflow allows: ``a[0].b`` becomes ``a.0.b``."""
     return re.sub(r"[^\w\-. :/]", "_", re.sub(r"\[(\d+)\]", r".\1", name), flags=re.ASCII)
 
@@ -312,8 +322,7 @@ def scalars(record: RoundRecord) -> Iterator[tuple[str, float]]:
     yield "round/failed", float(len(record.failed))
     if record.spending:
         yield "privacy/epsilon", record.spending.epsilon
-    for item in sorted(
-        (item for item in record.contributors if item.client < MAX_CLIENTS), key=lambda item: item.client
-    ):
-        for name, value in sorted(item.metrics.items()):
-            yield f"clients/{item.name}/{name}", value
+    updates = [update for update in record.contributors if update.client < MAX_CLIENTS]
+    for update in sorted(updates, key=lambda update: update.client):
+        for name, value in sorted(update.metrics.items()):
+            yield f"clients/{update.name}/{name}", value

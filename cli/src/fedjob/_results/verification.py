@@ -1,4 +1,8 @@
-"""Check that a job has every round exactly once, and that its models are intact."""
+"""Check that a job has every round exactly once and that its models are intact, for `fedjob verify`.
+
+Each record of the round log names the digest of its model and of the one before it. This module follows that chain,
+compares it with the job's status, and hashes the last and the best model again.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -29,8 +33,8 @@ class Verification:
     def check(self) -> None:
         """Raise `ResultError` if there are problems, or no rounds."""
         if self.problems or self.digest is None:
-            found = f": {'; '.join(self.problems)}" if self.problems else " has no rounds yet"
-            raise ResultError(f"job {self.job}{found}")
+            detail = f": {'; '.join(self.problems)}" if self.problems else " has no rounds yet"
+            raise ResultError(f"job {self.job}{detail}")
 
 
 def verification(source: Source) -> Verification:
@@ -44,7 +48,9 @@ def verification(source: Source) -> Verification:
         damaged = _damaged(source, job, [record for record in records if record.round in kept])
         problems = [*broken_links(records), *dict.fromkeys(_wrong_ends(records, status)), *damaged]
     except FedjobError as error:
-        records, kept, problems = [], [], [_problem(error, "its rounds")]
+        records = []
+        kept = []
+        problems = [_problem(error, "its rounds")]
     last = records[-1].digest if records else None
     return Verification(
         job=job.metadata.name, rounds=len(records) - 1, digest=last, models=tuple(kept), problems=tuple(problems)

@@ -1,4 +1,8 @@
-"""Predict for pictures and texts."""
+"""Read the images or texts of a request to ``/predict``, and turn a trainer's outputs for them into its answer.
+
+This serves every trainer on the data sets ``images`` and ``texts``, also a custom one. New inputs pass through the same
+readers as a site's files. *Samples* are held-out examples, which are returned with their true labels or continuations.
+"""
 
 import json
 import tempfile
@@ -12,7 +16,6 @@ import numpy as np
 
 from fedjob_client._datasets.media.examples import LazyExamples, PromptAnswer
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, Params
@@ -27,9 +30,10 @@ _FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxChara
 
 def prepare_server(loaded: Loaded) -> None:
     """Load the base of a model server before it is ready: a download would outlast the first request."""
-    preparation = loaded.model.preparation if loaded.model and loaded.config.role is Role.SERVER else None
-    if preparation is not None and isinstance(loaded.trainer, ExampleTrainer):
-        loaded.trainer.prepare(preparation)
+    if loaded.config.role is not Role.SERVER or loaded.model is None or loaded.model.preparation is None:
+        return
+    if loaded.examples is not None:
+        loaded.examples.prepare(loaded.model.preparation)
 
 
 def pictures_of(
@@ -60,7 +64,7 @@ def texts_in(name: str, content: bytes, parameters: Mapping[str, Any]) -> list[A
     settings = {key: parameters[key] for key in _FOR_INPUTS if key in parameters}
     settings["ignore"] = [name for name in parameters.get("ignore") or () if name_key(name) in COMPANIONS]
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
-        endings = [each for each in PurePosixPath(name).suffixes[-2:] if each[1:].isalnum() and len(each) < 12]
+        endings = [suffix for suffix in PurePosixPath(name).suffixes[-2:] if suffix[1:].isalnum() and len(suffix) < 12]
         file = Path(scratch, f"inputs{''.join(endings)}")
         file.write_bytes(content)
         try:
@@ -69,21 +73,24 @@ def texts_in(name: str, content: bytes, parameters: Mapping[str, Any]) -> list[A
             raise DataError(str(error).replace(str(file), name).replace(file.name, name)) from error
 
 
-def texts_of(given: Any, parameters: Mapping[str, Any]) -> list[Any]:
+def texts_of(entries: Any, parameters: Mapping[str, Any]) -> list[Any]:
     """Return the texts of a request. Each is read as a line of a site's file would be."""
-    if not isinstance(given, list) or not given:
+    if not isinstance(entries, list) or not entries:
         raise DataError(f"inputs: expected a list, each of whose entries is {_TEXT_FORMS}")
-    for at, entry in enumerate(given):
+    for index, entry in enumerate(entries):
         if not isinstance(entry, str | list | dict) or entry in ([], {}):
-            raise DataError(f"inputs[{at}]: expected {_TEXT_FORMS}, found {quote(json.dumps(entry))}")
-    rows = [
-        entry if isinstance(entry, dict) else {"text" if isinstance(entry, str) else "messages": entry}
-        for entry in given
-    ]
+            raise DataError(f"inputs[{index}]: expected {_TEXT_FORMS}, found {quote(json.dumps(entry))}")
+    rows = [_as_row(entry) for entry in entries]
     texts = []
     for _, alike in groupby(rows, key=sorted):  # a file has one form
         texts += texts_in("inputs", "".join(f"{json.dumps(row)}\n" for row in alike).encode(), parameters)
     return texts
+
+
+def _as_row(entry: Any) -> dict[str, Any]:
+    if isinstance(entry, dict):
+        return entry
+    return {"text": entry} if isinstance(entry, str) else {"messages": entry}
 
 
 def as_entry(text: Any) -> Any:
@@ -103,10 +110,10 @@ def predict_examples(trainer: TableTrainer, params: Params, inputs: Any) -> dict
 
 def _with_classes(outputs: Array, classes: Sequence[str]) -> dict[str, Any]:
     if classes and outputs.shape[1:] == (len(classes),):
-        best = [classes[at] for at in outputs.argmax(axis=1)]
+        best = [classes[index] for index in outputs.argmax(axis=1)]
         return {"outputs": best, "classes": classes, "probabilities": outputs.tolist()}
     if classes and outputs.ndim == 1 and outputs.dtype.kind in "iu":
-        return {"outputs": [classes[at] for at in outputs], "classes": classes}
+        return {"outputs": [classes[index] for index in outputs], "classes": classes}
     return {"outputs": outputs.tolist()}
 
 
@@ -137,8 +144,11 @@ def _divided(text: Any) -> tuple[Any, str]:
         half = text.rfind(" ", 1, len(text) // 2 + 1)
         half = half if half > 0 else (len(text) + 1) // 2
         return text[:half], text[half:]
-    last = max((at for at, message in enumerate(text) if at and message["role"] == "assistant"), default=None)
-    return (text, "") if last is None else (text[:last], text[last]["content"])
+    replies = [turn for turn, message in enumerate(text) if turn > 0 and message["role"] == "assistant"]
+    if not replies:
+        return text, ""
+    last = replies[-1]
+    return text[:last], text[last]["content"]
 
 
 def class_names(trainer: TableTrainer) -> list[str]:

@@ -1,4 +1,9 @@
-"""Predictions with the last model of a job, for each kind of input."""
+"""Answer ``POST /predict`` of a client or a model server, with the last model that it has received.
+
+The route calls one ``predict_for_…`` function, by the job's kind of data: arrays of numbers, images or texts, a table,
+or a CSV file of numbers. A request has either new inputs, or asks for *samples*: held-out examples with their labels.
+The trainer predicts in its own thread, so a request waits for a running training.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -14,11 +19,11 @@ from fedjob_client._keras_names import numbered_anew
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program import examples as _examples
 from fedjob_client._program.service import Service
-from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.prediction import predict_held_out, predict_rows, read_rows
-from fedjob_client._tables.trainer import TableTrainer, prepare
+from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.trainer_thread import Result
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import ClientError, DataError, one_line
 from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -73,8 +78,8 @@ def pixel_rows(service: Service, request: Request, files: Mapping[str, bytes]) -
     data = None if service.loaded is None else service.loaded.config.data.name
     writing = WRITING.get(data or "")
     is_inverted = None if writing else False
-    if (given := request.query_params.get("invert")) is not None:
-        is_inverted = given in {"1", "true"}
+    if (invert := request.query_params.get("invert")) is not None:
+        is_inverted = invert in {"1", "true"}
     try:
         size = parse_size(request.query_params.get("size"), data)
         return read_pictures(files, size, is_inverted=is_inverted, writing=writing), size
@@ -89,10 +94,14 @@ def _scale(loaded: Loaded) -> float:
 
 
 async def predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequest, size: Size | None) -> Response:
+    """Predict for arrays of numbers; with a ``size``, they are the pixels of images."""
     model = _last_model(service)
     if not callable(getattr(loaded.trainer, "predict", None)):
         raise Refusal(ErrorCode.NOT_FOUND, f"trainer {type(loaded.trainer).__name__} has no method predict")
-    inputs = None if wanted.inputs is None else as_numbers(wanted.inputs) / (1.0 if size else _scale(loaded))
+    inputs = None
+    if wanted.inputs is not None:
+        divisor = 1.0 if size else _scale(loaded)  # pixels are already from 0 to 1
+        inputs = as_numbers(wanted.inputs) / divisor
     notes: list[str] = []
 
     def work() -> tuple[Array, Any]:
@@ -138,8 +147,9 @@ def _predict_pixels(trainer: Trainer, params: Params, rows: Array, size: Size, n
 
 
 def examples_kind(service: Service) -> str | None:
+    """Return ``images`` or ``texts`` if the job's model takes them."""
     model = service.transfer.model
-    if service.loaded is None or not isinstance(service.loaded.trainer, ExampleTrainer):
+    if service.loaded is None or service.loaded.examples is None:
         return None
     return model.preparation.design.data_set if model and model.preparation else service.loaded.config.data.name
 
@@ -147,23 +157,27 @@ def examples_kind(service: Service) -> str | None:
 async def predict_for_examples(
     service: Service, request: Request, wanted: PredictRequest, files: Sequence[tuple[str, bytes]]
 ) -> Response:
+    """Predict for images or texts, which are prepared as in training."""
     assert service.loaded is not None
-    model, trainer, parameters = _last_model(service), service.loaded.trainer, service.loaded.config.data.parameters
-    has_pictures = examples_kind(service) == IMAGES
+    model = _last_model(service)
+    trainer = service.loaded.trainer
+    parameters = service.loaded.config.data.parameters
+    takes_images = examples_kind(service) == IMAGES
     if request.query_params.keys() & {"size", "invert"}:
         raise Refusal(ErrorCode.BAD_REQUEST, "this model prepares its inputs as in training; omit size and invert")
 
     def work() -> dict[str, Any]:
         prepare(trainer, model.preparation)
-        assert isinstance(trainer, TableTrainer)
+        table = table_of(trainer)
+        assert table is not None
         if wanted.samples is not None:
-            return _examples.predict_samples(trainer, model.params, wanted.start, wanted.samples)
-        if has_pictures:
+            return _examples.predict_samples(table, model.params, wanted.start, wanted.samples)
+        if takes_images:
             assert model.preparation is not None
             pictures = _examples.pictures_of(files, parameters, model.preparation.design.window)
-            return _examples.predict_examples(trainer, model.params, pictures)
+            return _examples.predict_examples(table, model.params, pictures)
         texts = [text for name, content in files for text in _examples.texts_in(name, content, parameters)]
-        return _examples.predict_examples(trainer, model.params, texts or _examples.texts_of(wanted.inputs, parameters))
+        return _examples.predict_examples(table, model.params, texts or _examples.texts_of(wanted.inputs, parameters))
 
     late = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
     return JSONResponse({**await _in_worker(service, work, late), "round": model.round})
@@ -172,24 +186,30 @@ async def predict_for_examples(
 async def predict_for_table(
     service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes], id_column: str | None
 ) -> Response:
-    model, trainer = _last_model(service), loaded.trainer
+    """Predict for the rows of a table, whose columns are matched by name and prepared as in training."""
+    model = _last_model(service)
+    trainer = loaded.trainer
 
     def work() -> dict[str, Any]:
         prepare(trainer, model.preparation)
-        assert isinstance(trainer, TableTrainer)
+        table = table_of(trainer)
+        assert table is not None
         assert model.preparation is not None
         if wanted.samples is not None:
-            return predict_held_out(trainer, model.params, wanted.samples)
+            return predict_held_out(table, model.params, wanted.samples)
         rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation, id_column)
-        return predict_rows(trainer, model.params, rows)
+        return predict_rows(table, model.params, rows)
 
     return JSONResponse({**await _in_worker(service, work), "round": model.round})
 
 
 async def predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, bytes]) -> Response:
+    """Predict for CSV files of numbers, whose columns are put into the order of the model."""
     from fedjob_client._datasets.csv_inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
 
-    model, config, order = _last_model(service), loaded.config, loaded.context.column_order
+    model = _last_model(service)
+    config = loaded.config
+    order = loaded.context.column_order
     assert order is not None
 
     def work() -> tuple[Array, list[str]]:
@@ -210,6 +230,7 @@ def _last_model(service: Service) -> LoadedModel:
 async def _in_worker(
     service: Service, work: Callable[[], Result], late: str = "this client is training; try again later"
 ) -> Result:
+    """Run a prediction in the trainer's thread; ``late`` is the refusal if that takes too long."""
     try:
         async with asyncio.timeout(PREDICT_SECONDS):
             return await service.worker.run(numbered_anew()(work))
@@ -229,15 +250,15 @@ def outputs_answer(
     """Return outputs. A matrix whose rows are distributions becomes classes with probabilities."""
     if outputs.dtype.kind not in "biuf" or not np.isfinite(outputs).all():
         raise Refusal(ErrorCode.BAD_REQUEST, "the model's outputs for these inputs are not finite numbers")
-    found: dict[str, Any] = {"outputs": outputs.tolist(), "round": round_number}
+    body: dict[str, Any] = {"outputs": outputs.tolist(), "round": round_number}
     is_matrix = outputs.ndim == 2 and outputs.shape[1] > 1 and outputs.dtype.kind == "f"
     if is_matrix and (outputs >= 0).all() and np.allclose(outputs.sum(axis=1), 1, atol=1e-3):
-        found |= {"outputs": outputs.argmax(axis=1).tolist(), "probabilities": outputs.tolist()}
+        body |= {"outputs": outputs.argmax(axis=1).tolist(), "probabilities": outputs.tolist()}
     if labels is not None:
-        found["labels"] = labels
+        body["labels"] = labels
     if notes is not None:
-        found["notes"] = notes
-    return JSONResponse(found)
+        body["notes"] = notes
+    return JSONResponse(body)
 
 
 def as_numbers(inputs: Any) -> Array:
