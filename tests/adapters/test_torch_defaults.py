@@ -6,6 +6,7 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, default_collate
 
+from fedjob_client._vectorize.choice import make_group
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
@@ -44,7 +45,7 @@ def in_evaluation(trainer):
 
 def in_a_group(trainer):
     config = TrainConfig(round=1, batch_size=BATCH)
-    return trainer._fedjob_group(trainer.init(1), config).lane(trainer, config).examples
+    return make_group(trainer, trainer.init(1), config).lane(trainer, config).examples
 
 
 COUNTED = {

@@ -9,6 +9,7 @@ from torch.nn import functional
 from torch.utils.data import DataLoader, TensorDataset
 
 from fedjob_client._datasets.shared import SharedData
+from fedjob_client._vectorize.choice import make_group
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import TrainConfig, Update, make_trainer
 from tests.unit.client.builders import a_context
@@ -235,7 +236,7 @@ class Host:
         return config.model_copy(update={"correction": arrays})
 
     def group(self, index=0):
-        return self.trainer(index)._fedjob_group(self.params, self.config(index))
+        return make_group(self.trainer(index), self.params, self.config(index))
 
     def in_turn(self, indices):
         return {index: self.trainer(index).train(self.params, self.config(index)) for index in indices}

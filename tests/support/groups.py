@@ -14,6 +14,7 @@ from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.vectorized_round import GroupWork, compute_group
 from fedjob_client._tasks.work import RoundWork
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._vectorize.choice import make_group
 from fedjob_client.builtin import BuiltinTrainer, make_model
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.settings import Settings
@@ -88,7 +89,7 @@ def random_model(trainer):
 
 def together(trainers, base, places=None, **settings):
     """Train some of the trainers as one group; the seed of each is its place."""
-    group = trainers[0]._fedjob_group(base, TrainConfig(round=1, **settings))
+    group = make_group(trainers[0], base, TrainConfig(round=1, **settings))
     places = range(len(trainers)) if places is None else places
     return group.train([group.lane(trainers[at], TrainConfig(round=1, seed=at, **settings)) for at in places])
 

@@ -36,8 +36,6 @@ from fedjob_client._models.ranking import class_metrics, class_sums, concordance
 from fedjob_client._models.softmax import known_classes
 from fedjob_client._models.weighted import weighted_gradient
 from fedjob_client._sgd import StepSize, needs_sgd
-from fedjob_client._vectorize.cuda.groups import descent_on_gpu
-from fedjob_client._vectorize.dense.group import DenseGroup
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
@@ -206,9 +204,9 @@ class BuiltinTrainer:
         if self.__gpu is not None:
             self.__choice = None, reason
 
-    def _fedjob_group(self, params: Params, config: TrainConfig) -> DenseGroup:
-        """Implement `fedjob_client._vectorize.interface.Vectorizable`."""
-        return DenseGroup(self.__model, params, config, descent_on_gpu(self.__model) if self.__gpu else None)
+    def _fedjob_model_and_gpu(self) -> tuple[Model, bool]:
+        """Return the model, and whether it trains on a GPU, for ``training.vectorize``."""
+        return self.__model, self.__gpu is not None
 
     def _fedjob_step_size(self, config: TrainConfig) -> float:
         return _step_size(config, len(self.__train))

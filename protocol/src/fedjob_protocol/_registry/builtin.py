@@ -322,6 +322,10 @@ class ExampleParameters(FileFormat):
     """A file or folder with the held-out examples, instead of a share."""
 
 
+MAX_PIXELS: Final = 64_000_000
+"""The default of ``data.parameters.maxPixels``."""
+
+
 class ImagesParameters(ExampleParameters):
     """``data.parameters`` of ``images``."""
 
@@ -329,7 +333,7 @@ class ImagesParameters(ExampleParameters):
     """In a table: name of the column with each picture's path; absent: the one that has such paths."""
     group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
-    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
+    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = MAX_PIXELS
     """Most pixels of a picture."""
     window: tuple[Number, Number] | None = None
     """The stored values that become black and white in a grey picture with more than 8 bits."""

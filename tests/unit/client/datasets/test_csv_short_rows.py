@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_client._datasets.csv_table import CsvParameters, read_table
+from fedjob_client._datasets.csv_parameters import CsvParameters
+from fedjob_client._datasets.csv_table import read_table
 from fedjob_client.errors import DataError
 
 

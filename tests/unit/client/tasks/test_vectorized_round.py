@@ -10,6 +10,7 @@ from fedjob_client._tasks import vectorized_round
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.encoding import arrays_of, encode_update
+from fedjob_client._vectorize import choice
 from fedjob_client._vectorize.interface import StackedUpdates
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import Update
@@ -90,11 +91,20 @@ class Counting:
         trainer.calls += 1
         return trainer.index, trainer.calls, trainer.num_examples
 
-    def _fedjob_group(self, params, config):
-        return self
-
 
 FATES, SIZES = {}, []
+
+
+@pytest.fixture(autouse=True)
+def counting_is_its_own_group(monkeypatch):
+    real_factory_for = choice._factory_for
+
+    def factory_for(trainer_class):
+        if issubclass(trainer_class, Counting):
+            return lambda trainer, params, config: trainer
+        return real_factory_for(trainer_class)
+
+    monkeypatch.setattr(choice, "_factory_for", factory_for)
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.csv_guard import CsvGuard
-from fedjob_client._datasets.csv_table import CsvParameters
+from fedjob_client._datasets.csv_parameters import CsvParameters
 from fedjob_client._datasets.reading.columns import Columns
 from fedjob_client._datasets.reading.formats import read_grid
 from fedjob_client._datasets.reading.grid import Grid, distinct

@@ -7,17 +7,17 @@ numbers are classes from 0, other numbers are values to predict, and names are l
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
-from pydantic import Field
 
 from fedjob_client._datasets.csv_order import arranged, keys_of
+from fedjob_client._datasets.csv_parameters import CsvParameters
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.reading.reader import naming
 from fedjob_client._datasets.users import check_not_member, held_out_of_each
 from fedjob_client._datasets.whole_groups import held_out_patients, refuse_parted_patients
-from fedjob_client.data.dataset import MAX_CLASSES, Array, Source, Split, path_of, random_generator
+from fedjob_client.data.dataset import Array, Source, Split, path_of, random_generator
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.csv_columns import are_matched
 from fedjob_protocol._tables.patients import (
@@ -25,8 +25,7 @@ from fedjob_protocol._tables.patients import (
     patients_of,
 )
 from fedjob_protocol.config import DataConfig
-from fedjob_protocol.declaration import built_in, either
-from fedjob_protocol.wire import Message
+from fedjob_protocol.declaration import built_in
 
 if TYPE_CHECKING:
     from fedjob_client._datasets.csv_guard import CsvGuard
@@ -34,47 +33,6 @@ if TYPE_CHECKING:
 HELD_OUT_PART: Final = 5
 """One of this many lines is held out."""
 SPLIT_SEED: Final = 4180
-
-
-Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
-"""Height or width of an image in pixels, or its number of channels."""
-Names: TypeAlias = Annotated[tuple[bool | int | float | str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
-Column: TypeAlias = Annotated[
-    Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
-]
-Classes: TypeAlias = Annotated[
-    Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | Literal["Auto"] | None,
-    either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
-]
-
-
-class CsvParameters(Message):
-    """``data.parameters`` of ``csv``."""
-
-    label: Column = None
-    """Name of the label's column, or its number from 0; absent: the last one."""
-    features: (
-        Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
-        | None
-    ) = None
-    """Names of the columns to learn from, in order; absent: all others."""
-    user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
-    """Name of the column with each row's user, for the partition ByUser. It is no feature."""
-    group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
-    """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
-    classes: Classes = None
-    """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
-    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
-    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
-    header: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Line with the names of the columns, from 1; 0 if there is none."""
-    decimal: Literal[".", ","] | None = None
-    encoding: Annotated[str, Field(max_length=40)] | None = None
-    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
-    scale: float = Field(default=1.0, gt=0, le=1e9)
-    """Divisor of the features."""
-    image: tuple[Side, Side, Side] | None = None
-    """Height, width and channels, if each line is an image."""
 
 
 @built_in("csv", CsvParameters, needs_path=True)

@@ -15,7 +15,7 @@ from typing import Final
 import numpy as np
 from pydantic import Field
 
-from fedjob_client._datasets.media.listing import keys_of
+from fedjob_client._datasets.hashing import keys_of
 from fedjob_client.data.dataset import MAX_CLASSES, Array, Image, Source, Split, class_labels, path_of
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig, PartitionScheme

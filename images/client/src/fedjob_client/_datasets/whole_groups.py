@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from fedjob_client._datasets.media.listing import keys_of
+from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.partition import held_out_owners, owners
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, DataError

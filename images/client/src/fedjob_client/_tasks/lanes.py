@@ -8,12 +8,12 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, cast
 
 from fedjob_client._gpu import named
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import inner_trainer, personal_of
-from fedjob_client._vectorize.interface import Group, StackedUpdates, Vectorizable
+from fedjob_client._vectorize.choice import check_class, make_group
+from fedjob_client._vectorize.interface import Group, StackedUpdates
 from fedjob_client.errors import Cancelled, ClientError, GpuFailedError, SettingsError
 from fedjob_client.randomness import secret_noise
 from fedjob_client.trainer import Params, TrainConfig, Trainer
@@ -33,16 +33,10 @@ def refusal(cause: str) -> SettingsError:
     return SettingsError(f"training.vectorize: {cause}; remove the setting")
 
 
-def check_class(kind: type) -> None:
-    """Refuse a class of trainers without groups. A wrapper that only forwards the attribute has its own `train`."""
-    if not hasattr(kind, "_fedjob_group"):
-        raise refusal(f"only built-in models and a TorchTrainer can train together, and {kind.__name__} is neither")
-
-
 def group_of(trainer: Trainer, params: Params, config: TrainConfig) -> Group:
     """Return a trainer's group; raise `SettingsError` if it has none."""
     with named("training on the GPU"):
-        return _vectorizable(trainer)._fedjob_group(params, config)  # noqa: SLF001 - no part of the interface for users
+        return make_group(_vectorizable(trainer), params, config)
 
 
 def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:
@@ -68,7 +62,7 @@ def train_lanes(group: Group, lanes: Sequence[Lane]) -> StackedUpdates:
         return group.train([lane.content for lane in lanes])
 
 
-def _vectorizable(trainer: Trainer) -> Vectorizable:
-    inner: Any = personal_of(trainer) or inner_trainer(trainer)  # the wrapper for personal layers is refused
+def _vectorizable(trainer: Trainer) -> object:
+    inner = personal_of(trainer) or inner_trainer(trainer)  # the wrapper for personal layers is refused
     check_class(type(inner))
-    return cast("Vectorizable", inner)
+    return inner

@@ -13,10 +13,11 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
 from fedjob_client._tables.preprocessing import continued
 from fedjob_client._tables.trainer import prepare
-from fedjob_client._tasks.lanes import check_class, group_of, lane_of, refusal, train_lanes
+from fedjob_client._tasks.lanes import group_of, lane_of, refusal, train_lanes
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import checked_params
 from fedjob_client._training.wrappers import table_of
+from fedjob_client._vectorize.choice import check_class
 from fedjob_client.errors import GpuFailedError, SettingsError
 from fedjob_client.trainer import Params, TrainConfig, Trainer
 from fedjob_protocol._messages.client_api import InitTask

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 from fedjob_client.trainer import Metrics, Params, TrainConfig
 
@@ -37,11 +37,3 @@ class Group(Protocol):
 
     def train(self, lanes: Sequence[Any]) -> StackedUpdates:
         """Train from 1 to `width` clients. It may be called several times, and runs in no client's turn."""
-
-
-@runtime_checkable
-class Vectorizable(Protocol):
-    """A trainer that offers groups."""
-
-    def _fedjob_group(self, params: Params, config: TrainConfig) -> Group:
-        """Return the group for a round's model; raise `SettingsError` with the cause if it cannot be vectorized."""

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from fedjob_client._datasets.media.images import ImagesParameters
 from fedjob_client.data import _picture_losses, _png_metadata
 from fedjob_client.data._picture_losses import Conversion, Loss
 from fedjob_client.data.dataset import Array
@@ -20,7 +19,8 @@ from fedjob_client.errors import DataError
 if TYPE_CHECKING:
     from PIL.Image import Image
 
-MAX_PIXELS: Final = ImagesParameters().max_pixels
+MAX_PIXELS: Final = 64_000_000
+"""The default of ``data.parameters.maxPixels``."""
 _FORMATS: Final = ("JPEG", "PNG", "TIFF", "BMP", "GIF", "WEBP", "PPM", "JPEG2000", "AVIF")
 """Pillow knows more, but starts other programs for some."""
 SUFFIXES: Final = frozenset(

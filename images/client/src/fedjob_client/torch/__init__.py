@@ -15,7 +15,8 @@ dependency of this package; install it yourself.
 `docs/training/tensors.md` says which tensors are shared.
 """
 
+from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._proximal import each_step
-from fedjob_client.torch._trainer import Means, TorchTrainer, reproducible
+from fedjob_client.torch._trainer import Means, TorchTrainer
 
 __all__ = ["Means", "TorchTrainer", "each_step", "reproducible"]

@@ -5,12 +5,11 @@ use them.
 """
 
 import logging
-import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cached_property
 from itertools import chain
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, TypeAlias, cast
+from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
 
@@ -26,6 +25,7 @@ from fedjob_client.torch import _tensor_roles as fates
 from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._counting import default_count, with_checked_counts
+from fedjob_client.torch._determinism import reproducible as reproducible  # noqa: PLC0414 - released here
 from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
 from fedjob_client.torch._difference import Start
 from fedjob_client.torch._loop import Loop
@@ -43,26 +43,11 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol.training import Precision
 
-if TYPE_CHECKING:
-    from fedjob_client._vectorize.interface import Group
-
 MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
 """PyTorch's own attributes of every module."""
 Fit: TypeAlias = Callable[[TrainConfig], tuple[int, Mapping[str, Any]]]
 
 _log = logging.getLogger(__name__)
-
-
-@contextmanager
-def reproducible() -> Any:
-    """Make PyTorch use deterministic algorithms, and warn if there is none."""
-    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # read when cuBLAS is first used
-    before = torch.get_deterministic_debug_mode()
-    torch.set_deterministic_debug_mode("warn")  # use_deterministic_algorithms imports for seconds
-    try:
-        yield
-    finally:
-        torch.set_deterministic_debug_mode(before)
 
 
 class TorchTrainer:
@@ -317,12 +302,6 @@ class TorchTrainer:
             self.lacks_tensors = True
             _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
         return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
-
-    def _fedjob_group(self, params: Params, config: TrainConfig) -> "Group":
-        """Return the group for ``training.vectorize``; raise `SettingsError` if only the loop can train this."""
-        from fedjob_client._vectorize.torch.group import TorchGroup  # noqa: PLC0415 - it imports this module
-
-        return TorchGroup(self, params, config)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return loss and metrics over the held-out examples."""

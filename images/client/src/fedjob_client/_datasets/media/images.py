@@ -7,6 +7,7 @@ from pydantic import Field
 from fedjob_client._datasets.media.example_parameters import ColumnName, ExampleParameters
 from fedjob_client._datasets.table import NotSurveyedError
 from fedjob_client.data.dataset import Source
+from fedjob_client.data.picture_files import MAX_PIXELS
 from fedjob_protocol.declaration import built_in
 from fedjob_protocol.wire import Number
 
@@ -18,7 +19,7 @@ class ImagesParameters(ExampleParameters):
     """In a table: name of the column with each picture's path; absent: the one that has such paths."""
     group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
-    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
+    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = MAX_PIXELS
     """Most pixels of a picture."""
     window: tuple[Number, Number] | None = None
     """The stored values that become black and white in a grey picture with more than 8 bits."""

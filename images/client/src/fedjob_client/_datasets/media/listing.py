@@ -1,11 +1,8 @@
 """All that a client keeps of a folder or file of examples."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
-
-import numpy as np
-import xxhash
 
 from fedjob_client._datasets.reading.table import Column, Table
 from fedjob_client._datasets.split_column import RESERVED_NOTE, GivenSplit
@@ -45,13 +42,3 @@ class Listing:
         if split.is_reserved.any():
             table = replace(table, notes=(*table.notes, RESERVED_NOTE))
         return replace(self, table=table, is_held_out=split.is_held_out, is_reserved=split.is_reserved)
-
-
-def key_of(text: str) -> int:
-    """Return a hash of 64 bits that is the same on every machine."""
-    return xxhash.xxh3_64_intdigest(text.encode(errors="surrogatepass"))
-
-
-def keys_of(texts: Iterable[str]) -> Array:
-    """Return `key_of` each text, as uint64."""
-    return np.fromiter(map(key_of, texts), np.uint64)

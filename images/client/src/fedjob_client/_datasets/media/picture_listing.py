@@ -12,8 +12,9 @@ import numpy as np
 import pyarrow as pa
 
 from fedjob_client._datasets.downloads import copy_folder_of
+from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.media.images import ImagesParameters
-from fedjob_client._datasets.media.listing import Listing, keys_of
+from fedjob_client._datasets.media.listing import Listing
 from fedjob_client._datasets.media.picture_folders import composed, list_folder
 from fedjob_client._datasets.media.picture_tables import FILE_NAMES, columns_of, locate
 from fedjob_client._datasets.media.records import LABEL_NAMES, Records

@@ -13,10 +13,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.media.example_parameters import ExampleParameters
 from fedjob_client._datasets.media.json_lines import JsonLines, json_lines, unpacked_start
 from fedjob_client._datasets.media.label_warnings import merged_codes
-from fedjob_client._datasets.media.listing import keys_of
 from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.reading.formats import read_grid
 from fedjob_client._datasets.reading.grid import Arrow, Grid, distinct, is_text

@@ -9,10 +9,11 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._datasets.hashing import key_of
 from fedjob_client._datasets.media.chat_messages import NoExampleError
 from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._datasets.media.json_lines import Lines, in_utf8, json_lines, start_of
-from fedjob_client._datasets.media.listing import Listing, key_of
+from fedjob_client._datasets.media.listing import Listing
 from fedjob_client._datasets.media.records import Records
 from fedjob_client._datasets.media.text_forms import (
     ESSENTIAL,

@@ -8,7 +8,7 @@ from unicodedata import normalize
 
 import numpy as np
 
-from fedjob_client._datasets.media.listing import keys_of
+from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.reading.columns import Columns
 from fedjob_client._datasets.reading.grid import Grid, distinct, is_text
 from fedjob_client._datasets.reading.keys import name_key

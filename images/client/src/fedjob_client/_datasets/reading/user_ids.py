@@ -6,7 +6,7 @@ from unicodedata import normalize
 
 import numpy as np
 
-from fedjob_client._datasets.media.listing import keys_of
+from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.reading.grid import Grid, distinct
 from fedjob_client._datasets.reading.keys import _TAGGED_GAPS, GAPS, value_key
 from fedjob_client._datasets.reading.options import FileFormat

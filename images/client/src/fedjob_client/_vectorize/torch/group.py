@@ -15,7 +15,7 @@ from fedjob_client._vectorize.torch.refusals import check_parameters, check_trai
 from fedjob_client._vectorize.torch.steps import Batch, Flush, Steps
 from fedjob_client._vectorize.torch.training import Training
 from fedjob_client._vectorize.torch.wide import WIDTH
-from fedjob_client.torch._trainer import reproducible
+from fedjob_client.torch._determinism import reproducible
 from fedjob_client.trainer import Metrics, Params, TrainConfig
 
 

@@ -15,12 +15,12 @@ import torch
 from fedjob_client import errors
 from fedjob_client._gpu import named
 from fedjob_client.randomness import mark_private, seed_training
+from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._loop import Means
 from fedjob_client.torch._ranks import replica
 from fedjob_client.torch._ranks.group import Rank, joined
 from fedjob_client.torch._ranks.messages import Begin, End, Failure, Part, receive, send
 from fedjob_client.torch._stepper import in_precision
-from fedjob_client.torch._trainer import reproducible
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
 
 
