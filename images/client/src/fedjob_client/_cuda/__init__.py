@@ -10,4 +10,7 @@ Networks use PyTorch because cuDNN is faster than our kernels would be. It takes
 ``numba-cuda`` is optional: Numba has a copy of its API, with the simulator for the tests. That copy gets no more fixes,
 and the successor ``numba-cuda-mlir`` has no simulator, so the kernels use only what all three share. The variant
 ``cu12`` runs on older drivers and cards; ``cu13`` fits PyTorch's wheels.
+
+This folder imports the built-in models, whose CPU code is the reference, and `fedjob_client.torch`.
+Start with `choice`.
 """

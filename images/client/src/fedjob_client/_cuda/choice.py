@@ -1,4 +1,9 @@
-"""Decide whether a client trains on a GPU, from ``device: GPU | Auto | CPU``, and log why not."""
+"""Decide whether a client trains on a GPU, from ``device: GPU | Auto | CPU``, and log why not.
+
+The trainer of the built-in models calls `choose_training` when it is created. Regressions need Numba's CUDA support,
+and networks need PyTorch; either is first compared with the CPU on a few examples. After any problem, ``GPU`` fails,
+and ``Auto`` uses the CPU and keeps the reason. A *link* is the name of a regression's kernel.
+"""
 
 import importlib.util
 import logging

@@ -1,4 +1,9 @@
-"""Turn a file of the data set ``csv`` into arrays. Imports pyarrow, so import it only after a fork."""
+"""Turn a file of the data set ``csv`` into arrays. Imports pyarrow, so import it only after a fork.
+
+`read_examples` reads the file's raw cells, its *grid*, finds the columns of label, features, user and patient, and
+converts them to numbers. A *place* is a column's position. At a site with a policy, a `CsvGuard` checks each step
+before an error could reveal a rare value.
+"""
 
 import math
 from collections.abc import Sequence

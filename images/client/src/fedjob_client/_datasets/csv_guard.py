@@ -1,4 +1,10 @@
-"""Hold a job to the terms of a member's ``csv`` files. Imports pyarrow, so import it only after a fork."""
+"""Keep a job from singling out patients in a site's ``csv`` files.
+
+The reader of the data set ``csv`` calls these checks if the site has a policy, whose terms are an `Offer`. They refuse
+a delimiter that would cut identifiers into usable numbers, and columns in which fewer than ``minCell`` patients stand
+out, since a model's update could show their rows. A `Grid` is the file's raw cells, and a *place* is a column's
+position. This module imports pyarrow, so import it only after a fork.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Sequence

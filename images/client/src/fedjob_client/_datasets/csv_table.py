@@ -2,6 +2,9 @@
 
 All columns are numbers, except that labels may be names. The first line may name the columns. Labels that are whole
 numbers are classes from 0, other numbers are values to predict, and names are looked up in ``classes``.
+
+A fifth of the lines is held out, unless ``testPath`` names a second file. Unlike the data set ``table``, this one
+neither encodes categories nor fills missing values.
 """
 
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""Limits on the statistics that leave a site. Must not import NumPy: the site's policy has them."""
+"""The schema and defaults of ``statistics`` in a site's policy: limits on the statistics that leave the site.
+
+They keep a count or a sum from describing only a few patients. This module declares them; the code that summarises a
+table enforces them. It must not import NumPy, since the site's policy imports it.
+"""
 
 from typing import Annotated, Final
 

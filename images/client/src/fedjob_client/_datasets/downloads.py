@@ -1,4 +1,8 @@
-"""Copy data and models from object stores to files, which is all that readers and trainers know."""
+"""Copy data and models from object stores to files, which is all that readers and trainers know.
+
+A client passes each path of its job through `local_copy`. A URL such as ``s3://bucket/key`` is mirrored into a
+temporary folder that lasts as long as the process; a later call downloads only the objects that have changed.
+"""
 
 import logging
 import re

@@ -1,4 +1,8 @@
-"""Find groups that are so small that a sum or an update shows their rows."""
+"""The test for small groups: whether a column sets so few patients apart that a sum or an update would show them.
+
+A site applies it to the columns that a job uses; ``cell`` is its policy's ``minCell``. With a limit of 5, a category
+that only two patients have fails, and so does a number that is 0 for all but two.
+"""
 
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.patients import differing_patients, patients_by_value

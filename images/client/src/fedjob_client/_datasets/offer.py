@@ -1,4 +1,12 @@
-"""The terms on which a site offers a file to a job. Must not import NumPy: the site's policy makes them."""
+"""The terms on which a site lets a job read its file.
+
+A job's ``data.parameters`` come from the coordinator, who could use them to probe the rows: by guessing that a
+patient's name is a column name, for example. So when a site admits a job, it records in an `Offer` which settings are
+its own, and which only the job has chosen. The offer travels with the data's configuration to every reader, and
+restricts the reader's options, a `Wanted`. Columns go by their *keys*: their normalised names.
+
+This module must not import NumPy, since the site's policy imports it.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

@@ -2,6 +2,9 @@
 
 ``python -m fedjob_client._datasets.published NAME [--dir=FOLDER] [--from=URL] [--quiet=True]`` is for
 `fedjob data fetch`.
+
+MNIST and CIFAR-10 also come through here when a job names no ``data.path``. Each file has a pinned size and SHA-256, so
+any mirror can be used.
 """
 
 import logging

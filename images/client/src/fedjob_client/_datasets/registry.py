@@ -1,4 +1,9 @@
-"""Load the data set of a manifest."""
+"""Load one client's part of the data set that a manifest names; ``context.load_data()`` leads here.
+
+The steps are: look up ``data.name``, download object URLs, validate ``data.parameters``, and create the `Source` with
+all examples. Then apply ``maxTrainSamples`` and ``maxTestSamples``, and take this client's rows of ``data.partition``.
+An example's *owner* is the index of the client that gets it.
+"""
 
 from dataclasses import replace
 from functools import cache, partial

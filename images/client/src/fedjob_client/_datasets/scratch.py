@@ -1,4 +1,7 @@
-"""A private folder that lasts as long as this process."""
+"""A private temporary folder for downloads from object stores, which lasts as long as this process.
+
+The copies may be large, and may hold patients' data, so they have to vanish even if the client is killed.
+"""
 
 import atexit
 import os

@@ -1,4 +1,8 @@
-"""Data that the clients of one process read and divide only once."""
+"""A cache, so that the many simulated clients of one process read and divide their data set only once.
+
+Such a process creates a new trainer for each call of a client. It keeps one `SharedData` for all of them, with the
+`Results` of the few data sets that were used last.
+"""
 
 from collections.abc import Callable, Hashable
 from typing import Any, Final, TypeVar, cast

@@ -1,4 +1,9 @@
-"""A matrix of indicators that becomes dense one batch at a time, so that a training gives the bits of the dense one."""
+"""A matrix of indicators that becomes dense one batch at a time, so that a training gives the bits of the dense one.
+
+One-hot columns for categories with many values would fill the memory with zeros. `SparseRows` stores the row
+``[1.5, 0, 0, 1]`` as the positions ``[0, 3]`` and the values ``[1.5, 1]``. It stands in for the features of a table,
+and has only those methods of an array that the built-in models use.
+"""
 
 from dataclasses import dataclass, replace
 from typing import Any, Final

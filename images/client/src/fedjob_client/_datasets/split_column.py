@@ -1,4 +1,8 @@
-"""Recognise the words with which a column or a folder assigns examples to training, validation or test."""
+"""Recognise the words with which a column or a folder assigns examples to training, validation or test.
+
+With ``data.parameters.split``, the readers of tables, images and texts obey such a *given split*, in place of holding
+out a random share. Without it, they use `is_split_column` to warn that the job may train on test rows.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -1,4 +1,8 @@
-"""The data set ``table``: a site's file as it is. `fedjob_client._tables` turns it into examples after the survey."""
+"""Declare the data set ``table``, and its ``data.parameters``: a site's file with categories and missing values.
+
+All sites must encode and scale their columns alike. They agree on that in the *survey*, an exchange of summaries before
+round 1; `fedjob_client._tables` then turns the file into examples. So the loader here only raises.
+"""
 
 from typing import Annotated, Literal, TypeAlias
 

@@ -1,4 +1,9 @@
-"""The users of ``data.parameters.user``. Each is known only by a hash of its id."""
+"""Hold out a share of each user's examples, for simulations with the partition ``ByUser``.
+
+``data.parameters.user`` names a column with the owner of each example, such as its author. All examples of a user go to
+one client, so each user needs held-out examples for that client to evaluate on. Users are known only by a hash of their
+id.
+"""
 
 from typing import Final
 

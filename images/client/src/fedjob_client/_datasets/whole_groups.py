@@ -1,4 +1,9 @@
-"""Hold examples out, and divide them among clients, without parting those of one patient."""
+"""Hold examples out, and divide them among clients, without parting those of one patient.
+
+A patient with both training and held-out examples makes the metrics too good. So these functions work on *groups*: an
+array with a hash of each example's patient. Groups are chosen by their hashes, so the held-out split does not depend on
+the order of the rows.
+"""
 
 from collections import Counter
 from collections.abc import Iterable

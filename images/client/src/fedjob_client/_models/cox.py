@@ -2,6 +2,11 @@
 
 Rows are only compared with those of the same client, or of the same batch. Ties: Efron, "The Efficiency of Cox's
 Likelihood Function for Censored Data", JASA 72, 1977. Parameter ``w`` (features,), float64.
+
+For example, let three patients with the risks a, b and c, each exp(x · w), be under observation when the first two have
+their events on the same day. Their order is unknown, so Efron's method removes half of both for the second event: the
+likelihood is ``a / (a + b + c) · b / (a/2 + b/2 + c)``. ``x`` is ``(rows, features)``; ``y`` is ``(rows,)``, and holds
+both time and event, see `survival_labels`.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,8 @@
-"""Numba kernels of built-in models, which import this module for large problems only. Compiled at the first call."""
+"""Numba kernels of built-in models, which import this module for large problems only. Compiled at the first call.
+
+There are two sets for the CPU: the full-batch gradient of logistic regression, and the patches and pooling of the
+convolutional network. Both only save time; the models' NumPy code defines the results.
+"""
 
 import math
 from typing import Any, Final

@@ -1,4 +1,8 @@
-"""The model of an analysis that needs none. Its table keeps all rows and gaps, and nothing is evaluated."""
+"""The placeholder model ``none``, for jobs whose algorithm only computes statistics of a table.
+
+Every job needs a model and a checkpoint, so this one has a single unused tensor, and refuses to train or predict. Its
+table keeps all rows and missing values, and nothing is evaluated.
+"""
 
 from typing import Final
 

@@ -1,4 +1,8 @@
-"""Poisson regression with the log link."""
+"""The built-in model ``poisson``: a regression for counts, with the expected value ``m = exp(x · w + b)``.
+
+The loss of a row is half its deviance, ``y log(y / m) - (y - m)``. With respect to the linear predictor, its score is
+``y - m`` and its information ``m``. For example, y = 3 and m = 2 give 0.216, 1 and 2. All arrays are ``(rows,)``.
+"""
 
 from typing import Final
 

@@ -1,4 +1,10 @@
-"""Metrics of the order of predictions, and the sums from which `fedjob_protocol._numerics.scores` pools them."""
+"""AUC, sensitivity, specificity and concordance of a client's held-out examples, and the sums that pool them.
+
+The AUC is the share of pairs of a positive and a negative example in which the positive has the higher prediction. With
+positives at 0.9 and 0.4, and negatives at 0.5 and 0.1, it is 3/4. Pairs across sites count too, so `class_sums` gives a
+histogram of the predictions, from which `fedjob_protocol._numerics.scores` computes the pooled value. ``probabilities``
+are ``(rows, classes)``; ``least`` is the fewest patients that a metric or a bin may describe.
+"""
 
 import numpy as np
 

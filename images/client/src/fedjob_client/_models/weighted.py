@@ -1,4 +1,8 @@
-"""Class weights for any built-in classifier."""
+"""Apply ``data.parameters.classWeights`` to the gradient of any built-in classifier.
+
+The models know no weights. So a batch is divided by class, and the gradient of each part counts with the class's weight
+times its share of the batch. With 3 rows of weight 1 and 1 row of weight 3, both parts have the factor 0.75.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,9 @@
-"""The interface between a host and the trainers whose clients can train together, for ``training.vectorize``."""
+"""The interface by which one process trains many simulated clients at once, for ``training.vectorize``.
+
+In each round the task runner creates a `Group` for the round's model. It then gives each client a *turn*, in which that
+client's identity, seed and stored state are active, and asks for its *lane*: all that its training needs. Finally it
+passes several lanes to `Group.train`, and gets one update for each.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

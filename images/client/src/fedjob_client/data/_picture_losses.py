@@ -1,4 +1,9 @@
-"""Measure how much of a picture its conversion to 8-bit RGB loses, and describe the losses of a site."""
+"""Measure how much of an image its conversion to 8-bit RGB loses, and word the warnings about a site's images.
+
+For example, a scan that uses 12 of its 16 bits becomes almost black, unless the job sets a *window*: the stored values
+for black and white. Each image is checked once before the training, which gives a `Conversion`. `described` sums these
+up, without the name of any file.
+"""
 
 from collections import Counter
 from collections.abc import Sequence

@@ -1,4 +1,8 @@
-"""Remove the metadata for which Pillow refuses a PNG whose pixels are whole."""
+"""Remove the metadata for which Pillow refuses a PNG whose pixels are whole.
+
+Tools that anonymise images sometimes overwrite a name without updating the checksum of its chunk. The image reader
+tries this repair, in memory, after Pillow has failed to open a PNG.
+"""
 
 import zlib
 from typing import Final

@@ -1,4 +1,9 @@
-"""A client's examples, as trainers use them and as loaders provide them."""
+"""A client's examples, as trainers use them and as loaders provide them.
+
+A `Split` is features and labels. A `Dataset` is one client's training and held-out splits, as ``context.load_data()``
+returns them. A `Source` is a whole built-in data set, before it is divided among clients. The helpers that seed random
+number generators are here too.
+"""
 
 import math
 import random

@@ -1,4 +1,9 @@
-"""Read a picture, for training and predictions alike. No error names the file: a patient may be in its name."""
+"""Read an image file as upright 8-bit RGB, in the same way for training and predictions.
+
+`read_picture` is public, so that users can prepare inputs as the training did. Scans with more than 8 bits are scaled
+by a *window*: the stored values that become black and white. Before a job, `_measure_conversion` finds files that
+cannot be read, or that lose content. No error names the file, since a patient may be in its name.
+"""
 
 import io
 import os

@@ -1,9 +1,9 @@
 """Run a Flower app. Flower is installed with the app.
 
-``fedjob run DIR`` starts `server_app`, in which the `ServerApp` runs from start to end. Each start of a strategy is a
-`stage`, and one job. Its messages reach the clients as `files`; the job aggregates and commits the updates.
+``fedjob run DIR`` starts `_server_app`, in which the `ServerApp` runs from start to end. Each start of a strategy is a
+`stage`, and one job. Its messages reach the clients as `_files`; the job aggregates and commits the updates.
 
-``fedjob init --flower DIR`` starts ``python -m fedjob_client.flower``, which writes a `manifest`. Its clients build
+``fedjob init --flower DIR`` starts ``python -m fedjob_client.flower``, which writes a `_manifest`. Its clients build
 the messages themselves: ``training.parameters`` is the config record of trainings.
 
 Both have ``trainer: fedjob_client.flower:App``, with these ``model.parameters``:
@@ -15,6 +15,10 @@ Both have ``trainer: fedjob_client.flower:App``, with these ``model.parameters``
   change in later rounds; ``records``: the names of the array record and the config record.
 - With a running `ServerApp`, ``stage``: its number, from 1; ``nodes``: the size of the grid; ``readsUpdates``: the
   strategy gets the arrays of each reply.
+
+For maintainers: `_strategies` maps the app's strategy to one of ours, or refuses it, and `_client_app` is the trainer.
+*Legacy* means Flower's older API, with ``server_fn`` and ``NumPyClient``. This folder imports Flower and the trainer
+interface, and knows nothing of tasks. Start with `_takeover`.
 """
 
 from fedjob_client.flower._client_app import App

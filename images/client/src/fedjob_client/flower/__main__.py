@@ -1,4 +1,8 @@
-"""Write the job of the Flower app in the current directory as JSON."""
+"""Write the job of the Flower app in the current directory as JSON.
+
+``fedjob init --flower`` runs this as a process of its own, since it imports and runs the app's code. Standard output
+has only the JSON; the app's prints and any error go to standard error.
+"""
 
 import json
 import os
@@ -13,7 +17,7 @@ from fedjob_protocol._runtime.system import FLOWER_NEEDS_FORK, IS_UNIX
 
 def main() -> None:
     """Call `job_of` with the arguments."""
-    parser = ArgumentParser(description=__doc__)
+    parser = ArgumentParser(description="Write the job of the Flower app in the current directory as JSON.")
     parser.add_argument("run_config", nargs="*")
     parser.add_argument("--clients", type=int)
     parser.add_argument("--replace-aggregation", action="store_true")

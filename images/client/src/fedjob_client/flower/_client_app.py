@@ -1,4 +1,9 @@
-"""The trainer that runs a `ClientApp`."""
+"""The trainer ``fedjob_client.flower:App``, which runs a Flower `ClientApp` as a client of a job.
+
+Each training or evaluation becomes a Flower message, and the app's reply becomes an update or metrics. There are two
+modes. Under ``fedjob run DIR`` the `ServerApp` is running, the parameters have a ``stage``, and messages and replies
+are exchanged through files. With a manifest, this trainer builds the messages from the recorded settings.
+"""
 
 import os
 import sys

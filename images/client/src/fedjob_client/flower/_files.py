@@ -1,4 +1,9 @@
-"""The files that a `ServerApp` and its clients share in the folder of a local run."""
+"""The files that a `ServerApp` and its clients share in the folder of a local run.
+
+They are separate processes under ``fedjob run DIR``, and exchange Flower's messages through these files. Each start of
+a strategy is a *stage* with a folder of its own. Its *journal* keeps finished rounds, so that a run can resume. This
+module only names the paths.
+"""
 
 from pathlib import Path
 from typing import Final
@@ -8,7 +13,7 @@ FOLDER_VARIABLE: Final = "FEDJOB_FLOWER_DIR"
 
 
 class StageFiles:
-    """The files of one call of a strategy's ``start``. All are written by `archive`."""
+    """The files of one call of a strategy's ``start``. All are written by `_archive`."""
 
     def __init__(self, folder: Path, stage: int) -> None:
         self.path = folder / f"stage-{stage}"

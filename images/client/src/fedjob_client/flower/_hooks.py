@@ -1,4 +1,8 @@
-"""Wrap the methods of a running strategy: give it the job's model, and collect its metrics.
+"""Wrap the methods of a running Flower strategy: give it the job's model, and collect its metrics.
+
+Under ``fedjob run DIR`` the app's strategy still runs, but the job aggregates and commits each round. The hooks replace
+the strategy's result by the committed model. If the app has its *own* strategy, they first compare the two, and refuse
+the app if they differ by more than rounding. *Legacy* means Flower's older API.
 
 The wrappers are on the classes, so that an app can still copy or pickle its strategy.
 """

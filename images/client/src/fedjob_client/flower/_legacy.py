@@ -1,4 +1,9 @@
-"""Connect the `Server` of an app with a ``server_fn`` to the nodes."""
+"""Connect Flower's older server API, a `Server` from a ``server_fn``, to the clients of a job.
+
+Such a server calls a proxy for each client in a thread of its own. A job needs all messages of a round at once. So
+Flower's ``fit_clients`` and ``evaluate_clients`` are replaced by functions that send them together through `Nodes`,
+fedjob's stand-in for Flower's grid.
+"""
 
 import sys
 from collections.abc import Sequence

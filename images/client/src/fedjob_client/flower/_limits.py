@@ -1,4 +1,9 @@
-"""Find the features of an app that need a running `ServerApp`. Each function yields their names."""
+"""Find the features of a Flower app that a manifest cannot express, since they need a running `ServerApp`.
+
+``fedjob init --flower`` stops the app where it starts its strategy, and calls these checks with the arguments of that
+`Start`, and with the messages that it would send. Each yields phrases for the error, such as "settings per client". A
+*stage* is one start of a strategy.
+"""
 
 import ast
 import inspect

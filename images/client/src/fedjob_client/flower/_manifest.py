@@ -1,4 +1,9 @@
-"""Convert a Flower app to a manifest, which runs without its `ServerApp`."""
+"""Convert a Flower app to a manifest, which runs without its `ServerApp`.
+
+This is the work of ``fedjob init --flower``. The app runs until it starts its strategy. That strategy is translated to
+one of fedjob's, and asked for the messages of each round, which give the clients' settings. *Limits* are the features
+that a manifest cannot express; they refuse the app, unless the user chooses to do without them.
+"""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path

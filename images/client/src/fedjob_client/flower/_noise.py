@@ -1,4 +1,9 @@
-"""Keep the noise of Flower's mods for differential privacy secret: the server knows the job's seed."""
+"""Keep the noise of Flower's mods for differential privacy secret: the server knows the job's seed.
+
+Flower draws that noise from NumPy's global generator, which a client seeds for reproducible trainings. The server could
+then compute the noise, and subtract it. So before an app is loaded, Flower's function is replaced by one that is seeded
+by the operating system.
+"""
 
 import sys
 from functools import cache

@@ -1,4 +1,8 @@
-"""Read the ``pyproject.toml`` of a Flower app, and build the spec that all its jobs share."""
+"""Read the ``pyproject.toml`` of a Flower app, and build the spec that all its jobs share.
+
+Both ``fedjob run DIR`` and ``fedjob init --flower`` begin here. The file names the `ServerApp` and the `ClientApp`,
+their run config, and the number of *supernodes*, which is Flower's word for clients.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

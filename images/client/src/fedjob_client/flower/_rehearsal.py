@@ -1,6 +1,8 @@
-"""Run the real loop of an app's strategy or server against made-up clients, and watch its models.
+"""Run the real loop of a Flower app's strategy or server against synthetic clients, and watch its models.
 
-This changes the strategy, so it belongs in a scratch process.
+One such run is a *rehearsal*. Its `Scenario` sets the model, the clients and their metrics. After each round, the app's
+model is compared with those of some *candidates* among fedjob's strategies, and the `Outcome` says which still agree.
+This changes the strategy, so it belongs in a forked process that is thrown away.
 """
 
 import hashlib

@@ -1,4 +1,9 @@
-"""Read the metrics and the weight of a `ClientApp`'s reply."""
+"""Read the metrics and the weight in the reply of a Flower `ClientApp`.
+
+The *weight* is the metric by which a strategy averages updates, usually the number of examples. Flower allows any
+number, while fedjob's exact sums need integers, so fractions are scaled. Replies of the Message API and of the older
+`NumPyClient` are both understood.
+"""
 
 import math
 from collections.abc import Mapping

@@ -3,6 +3,9 @@
 Strategies save checkpoints and report to trackers, often by absolute paths and over open connections; made-up results
 must reach neither. This guards against the accidents of ordinary code, and is no sandbox: native code that is not
 listed here can still write to an absolute path.
+
+fedjob uses this to try a Flower app's strategy on synthetic replies. In the child, writes go to a temporary overlay,
+experiment trackers are mocks, and connections and subprocesses are refused.
 """
 
 import gc

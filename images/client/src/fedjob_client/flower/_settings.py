@@ -1,4 +1,8 @@
-"""The settings of clients in a manifest: those of round 1, and their changes."""
+"""Store the settings that a Flower strategy sends in each round as those of round 1, and their changes.
+
+A manifest runs without the strategy, so ``fedjob init --flower`` records its schedule with `changes_of`, and clients
+restore it with `settings_in`. A rate that drops in round 3 becomes ``{"3": {"lr": 0.01}}``.
+"""
 
 from collections.abc import Mapping, Sequence
 from itertools import pairwise

@@ -1,4 +1,9 @@
-"""Run each start of a strategy as one job, or return the result that an earlier run stored."""
+"""Run each start of a Flower strategy as one job, or return the result that an earlier run stored.
+
+An app may start several strategies in turn; each start is a *stage*. In the process of the `ServerApp`, `Stages.run`
+takes the place of ``Strategy.start``: it builds the job's spec, and runs the app's loop against that job. A stage's
+*journal* has its finished rounds, for a resume. *Settling* a stage replaces the journal by the result.
+"""
 
 import math
 import shutil

@@ -1,6 +1,8 @@
-"""Translate the strategy of a Flower app to one that makes the same models, or refuse it.
+"""Translate the strategy of a Flower app to one of fedjob that makes the same models, or refuse it.
 
-Flower's own strategies are looked up. Subclasses, wrappers, custom servers and unknown strategies go to `probe`.
+A job aggregates by itself, so both ``fedjob run DIR`` and ``fedjob init --flower`` need this. Flower's own strategies
+are looked up in `NEAREST`. Subclasses, wrappers, custom servers and unknown strategies are *probed*: they run on
+synthetic replies, and their models are compared with those of some candidates.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,6 +1,8 @@
-"""Made-up updates and metrics of clients, and the model that a strategy of fedjob makes of them.
+"""Synthetic updates and metrics of clients, and the model that a strategy of fedjob makes of them.
 
-An update repeats `PERIOD` values over the whole model, so the expected change is cheap to compute for any size.
+To identify a Flower app's custom strategy, fedjob feeds it these replies, and compares its models with an `Expectation`
+for each candidate. An update repeats `PERIOD` values over the whole model, so the expected change is cheap to compute
+for any size. ``number`` is the round, and ``position`` a client's index within it.
 """
 
 import random

@@ -13,6 +13,10 @@ For your own data override `TorchTrainer.make_loader`, for your own training loo
 dependency of this package; install it yourself.
 
 `docs/training/tensors.md` says which tensors are shared.
+
+For maintainers: this folder imports the trainer interface and the data sets, and knows nothing of tasks or rounds.
+`_loop` and `_stepper` are the default loop, and `_ranks` spreads it over several GPUs. `_tensor_roles` decides which
+tensors are shared, and `_proximal` corrects gradients for FedProx and Scaffold. Start with `_trainer`.
 """
 
 from fedjob_client.torch._determinism import reproducible

@@ -1,4 +1,8 @@
-"""The defaults for classification. Each applies only if the shapes show where the classes are."""
+"""The default loss, accuracy and probabilities of a `TorchTrainer` with ``task = "classification"``.
+
+Each has to know which axis of the outputs holds the classes. With the default loss it is axis 1; with a user's loss it
+is inferred from the shapes. If they do not tell, there is an error or no accuracy, rather than a wrong number.
+"""
 
 import logging
 from collections.abc import Sequence

@@ -1,4 +1,9 @@
-"""Tell what a constructor did to its module, and draw initial weights without replacing that module."""
+"""Helpers with which a `TorchTrainer` notes and restores the state that its constructor left.
+
+`write_marks` shows whether a subclass's constructor has loaded weights, which then become the job's initial model.
+Otherwise ``make_model`` runs again with a new seed, inside `attributes_restored`. `drop_gradients` makes each round
+start as it would after a restart.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,4 +1,9 @@
-"""The default number of examples in a batch, and its comparison with the number that the loader has drawn."""
+"""Count the examples in a batch of a `TorchTrainer`, and check that count against the loader.
+
+The count weights a client's update and metrics. By default it is the length of the batch's first tensor, which is wrong
+for a batch such as ``(time, examples, features)``. So the loader is wrapped in a check, which asks the user to write
+``count`` if the default contradicts the sampler or the labels.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sized
 from typing import Any, Final

@@ -1,4 +1,9 @@
-"""Choose PyTorch's device, and observe where a training computes."""
+"""Choose PyTorch's device, and observe where a training computes.
+
+A `TorchTrainer` calls `choose_device` with the manifest's ``device: GPU | Auto | CPU`` when it is created. If several
+client processes share a machine, each has a number, its *slot*, which spreads them over the GPUs. `devices_of_steps`
+lets the client report a user's loop that leaves its GPU idle.
+"""
 
 import logging
 from collections.abc import Callable, Iterator

@@ -1,4 +1,8 @@
-"""The change that a training makes to a module, without a further copy of the module."""
+"""Compute a `TorchTrainer`'s update, the trained tensors minus the round's model, with little memory.
+
+The trainer creates a snapshot before its loop, and asks it for the changes afterwards. The downloaded model is usually
+still in memory as read-only arrays, so the snapshot refers to these instead of copying the module.
+"""
 
 from collections.abc import Mapping
 from types import SimpleNamespace

@@ -1,4 +1,9 @@
-"""One epoch of the default loop of a `TorchTrainer`, and its metrics."""
+"""One epoch of the default loop of a `TorchTrainer`, and its metrics.
+
+`Loop` runs the trainer's ``forward``, ``loss`` and ``metrics`` on each batch, and leaves the optimizer to a `Stepper`.
+It handles two special cases: it skips a batch of one row that BatchNorm refuses, and repeats a step whose Float16
+gradients have overflowed. Training on several GPUs subclasses it.
+"""
 
 import copy
 import math

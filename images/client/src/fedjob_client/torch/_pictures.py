@@ -1,4 +1,8 @@
-"""Pictures as the examples of the default loader."""
+"""A PyTorch dataset over the data set ``images``, for the default loader of `TorchTrainer`.
+
+It does no resizing and has no tokenizer. For images of different sizes, and for texts, its errors tell the user to
+write ``make_loader``.
+"""
 
 from typing import Any
 

@@ -1,4 +1,9 @@
-"""Which GPUs a trainer's class gets, and whether it leaves some of them idle."""
+"""Decide whether fedjob may choose the GPU for a `TorchTrainer`, and count the GPUs that it uses.
+
+Clients that share a machine are spread over its GPUs. That would break a trainer that names a device itself, as in
+``.to("cuda:0")``, so the user's source is searched for such code first. The counts serve the warning about GPUs that a
+client has requested, but leaves idle.
+"""
 
 import re
 import sys

@@ -2,6 +2,9 @@
 
 The term is mu/2 · |w - w_start|²: Li et al. 2020, "Federated Optimization in Heterogeneous Networks",
 arXiv:1812.06127, equation 2.
+
+A training runs inside `each_step`, which registers global hooks with ``torch.optim``. So FedProx, Scaffold and
+cancellation also work in a user's own loop, without any change to it.
 """
 
 import logging

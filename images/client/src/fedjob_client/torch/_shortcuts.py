@@ -1,4 +1,8 @@
-"""Faster equivalents of PyTorch's usual loader and optimizer. With small batches, these cost more than the module."""
+"""Faster equivalents of PyTorch's usual loader and optimizer. With small batches, these cost more than the module.
+
+The default loop of `TorchTrainer` uses them only where they give the same bits: `PlainSgd` for SGD without options, and
+`in_whole_batches` for a plain ``DataLoader`` over tensors, which would collate its rows one by one.
+"""
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence

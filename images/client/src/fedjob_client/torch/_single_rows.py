@@ -1,4 +1,9 @@
-"""Leave out a last batch of one row if BatchNorm cannot train on it. With several pixels or time steps, it can."""
+"""Leave out a last batch of one row if BatchNorm cannot train on it. With several pixels or time steps, it can.
+
+For example, 33 examples in batches of 32 would otherwise end a `TorchTrainer`'s epoch with an error. The default loop
+tries such a batch with `unless_refused`. For a user's own loop, the default loader asks `is_refused` beforehand, and
+sets ``drop_last``.
+"""
 
 import copy
 from collections.abc import Callable

@@ -1,4 +1,9 @@
-"""Connect a job's model with state dicts: describe it for ``model pull``, and read one for ``initFrom``."""
+"""Connect a job's model with state dicts: describe it for ``model pull``, and read one for ``initFrom``.
+
+The job's model has only a module's shared tensors, as floats. `describe` records what is needed to make a state dict of
+it again: the original types, the constant tensors, and PEFT's configuration. `converted` goes the other way. Both take
+an `Entry` for each tensor, whose *fate* is shared, local, constant or unread.
+"""
 
 import json
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,9 @@
-"""From the losses of batches to the steps of an optimizer, with mixed precision and gradient accumulation."""
+"""Turn the losses of batches into optimizer steps, with mixed precision and gradient accumulation.
+
+For each batch, the default loop of `TorchTrainer` enters `Stepper.batch`, and then calls `Stepper.backward`.
+Accumulated batches are weighted by their examples: batches of 32 and 8 give the gradient of one batch of 40. With
+Float16 the loss is scaled; after an overflow the scale is halved, and the loop repeats the step.
+"""
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext

@@ -1,4 +1,9 @@
-"""Follow the values of some buffers through PyTorch's operations."""
+"""Taint tracking for PyTorch: find out whether the values of some buffers influence a training.
+
+`TorchTrainer` needs this for buffers that a training changes but the job does not keep, which is harmless only if
+nothing reads them. Within a `Taint`, the result of each operation inherits the marks of its arguments. A buffer counts
+as *read* once its mark reaches a backward pass, or becomes a Python value.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,4 +1,8 @@
-"""Find, copy and compare the tensors of a module."""
+"""Helpers for a PyTorch module's tensors: list them, convert them to and from NumPy, and fingerprint them.
+
+A job's checkpoints hold only float32 and float64. `to_array` converts any tensor to that form, and `from_array`
+converts it back. A `Fingerprint` shows whether a tensor has changed, without a second copy of it.
+"""
 
 import zlib
 from collections.abc import Iterator, Mapping

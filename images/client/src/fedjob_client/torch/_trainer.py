@@ -1,7 +1,11 @@
-"""The trainer of a PyTorch module.
+"""`TorchTrainer`, the base class with which users train a PyTorch module in a job.
 
-Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules
-use them.
+A subclass creates the module, and may override the methods under "For subclasses". The client calls those under "For
+the client": in each round, `train` loads the job's model, runs `fit`, and returns the difference. A tensor's *fate*
+says whether it is shared with the job, local to the client, or constant.
+
+Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules use
+them.
 """
 
 import logging

@@ -1,4 +1,8 @@
-"""Read the messages of a chat, with its tools and their calls, in the form that transformers takes."""
+"""Read the messages of a chat, with its tools and their calls, in the form that transformers takes.
+
+The data set ``texts`` calls `chat_of` for each row of a column of messages. It accepts the formats of OpenAI and
+ShareGPT: ``{"from": "human", "value": "Hi"}`` becomes ``{"role": "user", "content": "Hi"}``.
+"""
 
 import json
 from collections.abc import Mapping

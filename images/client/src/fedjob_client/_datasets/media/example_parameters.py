@@ -1,4 +1,8 @@
-"""The parameters that ``images`` and ``texts`` share."""
+"""The schema of those ``data.parameters`` that the data sets ``images`` and ``texts`` share.
+
+Either may come as a table, so the class inherits the options of the table reader, such as the delimiter.
+``make generate`` copies it into the protocol's registry, with which the operator validates manifests.
+"""
 
 from typing import Annotated, TypeAlias
 

@@ -1,4 +1,8 @@
-"""Pictures and texts as the ``x`` of a split. Each is read when it is used."""
+"""The types in which a trainer gets images and texts.
+
+With these data sets, ``context.load_data().train.x`` is `LazyExamples` in place of an array. Each example is read when
+it is used, so the data need not fit into memory.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple

@@ -1,4 +1,9 @@
-"""Read JSONL by the offsets of its lines, so that its content stays on the disk."""
+"""Read JSONL by the offsets of its lines, so that its content stays on the disk.
+
+The data sets ``texts`` and ``images`` use this. A first pass notes the offset and a checksum of each line, so that a
+training can read single lines in any order, and notices a changed file. Files in gzip or another encoding, and JSON
+lists, are converted in memory instead.
+"""
 
 import codecs
 import io

@@ -1,4 +1,8 @@
-"""Find signs that labels are not one class for each example. No warning quotes a label, which may be rare."""
+"""Find signs that labels are not one class for each example. No warning quotes a label, which may be rare.
+
+A site runs these checks on the labels of its images or texts before the training. They find lists such as ``a|b``, the
+words of a split, codes that merge as numbers, and equal examples with different labels.
+"""
 
 import re
 from collections import Counter, defaultdict

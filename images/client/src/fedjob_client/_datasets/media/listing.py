@@ -1,4 +1,8 @@
-"""All that a client keeps of a folder or file of examples."""
+"""`Listing`: the index that a client keeps of its images or texts, in place of their content.
+
+The readers of both data sets return one. Its table has at most one column, the label, so that the code for tables can
+count the classes and apply a site's limits. Its hashes decide which examples are held out.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

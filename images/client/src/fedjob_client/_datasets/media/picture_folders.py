@@ -1,4 +1,9 @@
-"""Find the files in a folder with a folder for each class."""
+"""List the images in a folder that has a subfolder for each class, for the data set ``images``.
+
+The layout is ``cat/1.png``, or with a given split ``train/cat/1.png`` and ``test/cat/2.png``. Layouts that would give
+wrong classes, or train on test images, get an error or a warning. In this module, ``steps`` are the components of a
+path, and a *top* is a folder directly below the root.
+"""
 
 import logging
 import os

@@ -1,4 +1,9 @@
-"""List and check the pictures of a folder or a table. Only the site's log names a file."""
+"""List and check the images of a folder or a table: the entry of the data set ``images``.
+
+`list_pictures` returns a `Listing` with each image's label and patient, without opening any. Before the training,
+`checked` decodes a client's images once, so that a damaged file is left out, and fails no round. A file's name may
+identify a patient, so only the site's log has it.
+"""
 
 import logging
 import re

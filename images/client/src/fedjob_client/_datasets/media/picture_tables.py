@@ -1,4 +1,8 @@
-"""Find the pictures that a table names."""
+"""Find the images that a table names, for the data set ``images`` with a file such as ``labels.csv``.
+
+`columns_of` chooses the columns of the file name, the label and the patient: from the parameters, or by their names and
+content. `locate` then finds the files on disk, even if the table was written on another operating system.
+"""
 
 import os
 from collections.abc import Sequence

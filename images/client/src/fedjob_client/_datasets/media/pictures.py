@@ -1,4 +1,8 @@
-"""Pictures as inputs of a model."""
+"""Turn the images of a prediction request into rows of pixels, for models with a fixed input size.
+
+A model server uses this for the uploads of ``fedjob predict``. For models of digits, a photo is also inverted and
+cropped to look like the training data. The data set ``images`` has another reader, `fedjob_client.data.picture_files`.
+"""
 
 import email
 import io

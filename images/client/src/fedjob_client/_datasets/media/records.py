@@ -1,4 +1,9 @@
-"""The rows of a table or of JSONL, as pictures and texts need them. Cells are quoted only in the site's log."""
+"""One view of a table or a JSONL file that lists images or holds texts.
+
+The readers of both data sets use `Records` to find columns by their *keys*, the normalised names, and to read label,
+patient, user and split. At a site with a policy, its `Offer` hides the columns that are withheld. Errors may reach the
+coordinator, so cells are quoted only in the site's log.
+"""
 
 import logging
 import re

@@ -1,4 +1,8 @@
-"""Recognise the folders of a split that have a common stem, such as ``seg_train`` and ``seg_test``."""
+"""Recognise the folders of a split that have a common stem, such as ``seg_train`` and ``seg_test``.
+
+Published sets of images often come so. Without this, the listing of an image folder would take the two for classes. A
+*family* is the folders with one stem, and ``steps`` are the components of each file's path.
+"""
 
 import re
 from collections import defaultdict

@@ -1,4 +1,8 @@
-"""The data set ``texts``: JSONL or a table, with plain texts, prompts and answers, or chat messages."""
+"""The data set ``texts``: JSONL or a table, with plain texts, prompts and answers, or chat messages.
+
+This module declares its name and its ``data.parameters``. The examples exist only after the *survey*, in which the
+sites agree on their classes before round 1; `fedjob_client._tables` then provides them. So the loader here only raises.
+"""
 
 from typing import Annotated
 

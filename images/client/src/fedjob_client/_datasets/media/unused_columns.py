@@ -1,4 +1,8 @@
-"""Account for the columns of pictures and texts that a job does not read."""
+"""Report the columns that a job does not read in a file of texts, or in a table of images.
+
+Most get a note. A column gets a warning if leaving it out probably spoils the result: one that marks test rows, or one
+that belongs to the examples, such as a system prompt. At a site with a policy, only the log has the names.
+"""
 
 import logging
 from collections.abc import Collection, Iterable, Iterator

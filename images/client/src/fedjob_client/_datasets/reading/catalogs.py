@@ -1,4 +1,8 @@
-"""Find the SAS catalogue with the value labels of a table. Must not import pyarrow."""
+"""Find the SAS catalogue with the value labels of a table. Must not import pyarrow.
+
+SAS keeps labels such as 1 = male in a separate file: for ``a.sas7bdat``, in ``a.sas7bcat`` or ``formats.sas7bcat``
+beside it. Both the reader and the download from an object store look there.
+"""
 
 import re
 

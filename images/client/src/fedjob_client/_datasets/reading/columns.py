@@ -1,4 +1,10 @@
-"""Interpret the cells of a column as numbers or as categories."""
+"""Interpret the cells of a column as numbers or as categories.
+
+`Columns.read` is the table reader's last step, from a `Grid` of raw cells to a typed `Column`. It tries numbers first.
+Words become a category, in which ``Male`` and ``male`` have one *key*, unless they look like dates, identifiers or free
+text. Yes and no become 1 and 0. A stray word among numbers is an error that names its line. A *place* is a column's
+position, and a *gap* is a missing value.
+"""
 
 import re
 from collections import Counter

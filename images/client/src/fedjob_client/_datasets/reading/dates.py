@@ -1,4 +1,9 @@
-"""Read dates as days since 1970. Neither the order of day and month nor the century is ever guessed."""
+"""Read dates as days since 1970. Neither the order of day and month nor the century is ever guessed.
+
+The table reader calls this for columns that a job computes with, as for a follow-up time. A column is read in each
+possible order, and accepted only if all orders that fit every cell agree. So ``13/02/2024`` settles its column, while
+``01/02/2024`` alone needs a rule in ``recode``. *Serial* dates are numbers that count from a program's epoch.
+"""
 
 import datetime as dt
 import re

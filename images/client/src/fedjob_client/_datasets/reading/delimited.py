@@ -1,4 +1,9 @@
-"""Read CSV and its kin. pyarrow reads regular rows; the module ``csv`` finds lines, and evens out harmless flaws."""
+"""Read CSV, TSV and similar text files into a `Grid`: named columns of raw texts.
+
+Encoding, delimiter and header are guessed unless the parameters set them, and unusual guesses are added to ``notes``.
+pyarrow parses a regular file. Any other goes through the slower module ``csv``, which evens out harmless flaws, and
+knows the line number for an error.
+"""
 
 import csv
 import io

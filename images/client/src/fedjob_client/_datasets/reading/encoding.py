@@ -1,4 +1,8 @@
-"""Find the encoding of a text file."""
+"""Find the encoding of a text file, and convert it to UTF-8, for the readers of CSV and JSONL.
+
+A byte-order mark decides first, and then ``data.parameters.encoding``. Without either, the guess is UTF-16 if zero
+bytes alternate with others, UTF-8 if that decodes, and otherwise Windows-1252.
+"""
 
 import codecs
 import re

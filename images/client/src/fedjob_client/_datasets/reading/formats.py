@@ -1,4 +1,8 @@
-"""Tell the format of a file from its content."""
+"""Read a table of any format into a `Grid`: named columns of raw cells. This is the table reader's first step.
+
+The format is told from the file's first bytes, not from its name, and gzip is unpacked. Empty rows, and rows of units
+or totals, are then dropped. Known formats that cannot be read get an error that says how to convert them.
+"""
 
 import gzip
 import io

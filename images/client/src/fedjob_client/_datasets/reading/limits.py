@@ -1,4 +1,7 @@
-"""Limits on a table's file."""
+"""Size limits of the table readers, so that a huge or maliciously compressed file gives an error, and not a crash.
+
+A file that is uploaded for a prediction has a tighter limit than one on the site's disk.
+"""
 
 from typing import Final
 

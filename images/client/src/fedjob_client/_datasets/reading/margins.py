@@ -1,4 +1,9 @@
-"""Find the rows that are no examples: units below the names, and totals at the end."""
+"""Find the rows that are no examples: units below the names, and totals at the end.
+
+Spreadsheets often have these *margins*, and a row of sums would count as an extreme patient. The table reader drops a
+closing row only if its label, such as ``Mean``, and its numbers both fit the rows above. A row that only seems to be
+one is an error. ``data.parameters.subheader`` and ``footer`` override the guesses.
+"""
 
 import math
 import re

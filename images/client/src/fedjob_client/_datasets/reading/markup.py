@@ -1,7 +1,8 @@
-"""Read the layout and formulas of a workbook from its XML; calamine reads the values.
+"""The parts that the scans of xlsx and ods workbooks share: their result, a size check, and repacking.
 
-calamine allocates the rectangle around all cells, and aborts if it cannot. So each sheet is measured first, and one
-with a stray cell far away is handed over without the empty rows between.
+The library calamine reads a workbook's values. A scan of the XML adds each sheet's `Markup`: merged cells, hidden rows,
+and formulas without a result. calamine allocates the rectangle around all cells, and aborts if it cannot. So each sheet
+is measured first, and one with a stray cell far away is handed over without the empty rows between.
 """
 
 import io

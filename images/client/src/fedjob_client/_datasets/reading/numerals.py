@@ -1,4 +1,9 @@
-"""Read numbers as people write them: with either decimal mark, groups of thousands, a currency or a percent sign."""
+"""Read numbers as people write them: with either decimal mark, groups of thousands, a currency or a percent sign.
+
+The table reader tries this on each column. ``1.234,5`` shows its decimal mark, but ``1,234`` does not. Such a cell
+follows the rest of its column, or else of the file; if that leaves it open, the error asks for
+``data.parameters.decimal``. A *gap* is a missing value, and a *place* is a column's position.
+"""
 
 import re
 from contextlib import suppress

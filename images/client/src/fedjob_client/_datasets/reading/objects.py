@@ -1,4 +1,8 @@
-"""Turn the values of a workbook or of JSON into cells."""
+"""Turn Python values, from a workbook or from JSON, into columns of raw cells as the table reader expects them.
+
+Such a column may mix numbers and texts, while an array of pyarrow has one type. `read_objects` builds a whole table
+from the rows of a prediction request, such as ``[{"age": 61, "sex": "f"}]``.
+"""
 
 import math
 import re

@@ -1,4 +1,9 @@
-"""Measure the sheets of an ods workbook, and find their merged cells, hidden rows and uncalculated formulas."""
+"""Measure the sheets of an ods workbook, and find their merged cells, hidden rows and uncalculated formulas.
+
+The workbook reader runs this scan of the XML before the library calamine reads the values. calamine does not report
+these things, and aborts the process if a sheet does not fit into memory. An ods file may repeat an empty row a million
+times, so each such run is shortened to one row.
+"""
 
 import re
 import zipfile

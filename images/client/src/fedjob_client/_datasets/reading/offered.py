@@ -1,4 +1,12 @@
-"""Hold a member's file to what its policy states about the columns. Imports pyarrow."""
+"""Check that a site's file has the columns that the ``offer`` in its policy describes.
+
+The policy may state each column's kind, unit and categories: its *terms*. Jobs are drafted from these, but the file may
+have been replaced since. So the table reader applies the terms, and refuses a column that contradicts them. The details
+may quote values, so they stay in the site's log.
+
+A *place* is a column's position. A column is *released* if the policy declares it to be an ordinary one, whatever it
+looks like. This module imports pyarrow.
+"""
 
 import logging
 from collections.abc import Mapping

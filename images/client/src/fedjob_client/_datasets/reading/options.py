@@ -1,4 +1,9 @@
-"""Settings of the reader."""
+"""The two kinds of settings that the table reader takes.
+
+`FileFormat` comes from the user's ``data.parameters``, and overrides guesses such as the delimiter. `Wanted` comes from
+the calling code: it says which columns to read and how, and carries the restrictions of a site's policy. It names
+columns by their *keys*, which ignore letter case and blanks.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

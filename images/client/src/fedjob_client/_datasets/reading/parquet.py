@@ -1,4 +1,8 @@
-"""Read a parquet file."""
+"""Read a parquet file into a `Grid`: named columns of raw numbers or texts, as a CSV file would give them.
+
+A small file can unpack to a huge table, so its size is checked before the values are expanded. The index columns of
+pandas and Dask are dropped, and durations become days.
+"""
 
 import json
 from typing import Any, Final

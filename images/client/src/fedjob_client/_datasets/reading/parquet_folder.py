@@ -1,4 +1,8 @@
-"""Read a folder of parquet files as one table, as Spark, Dask and DuckDB write it."""
+"""Read a folder of parquet files as one table, as Spark, Dask and DuckDB write it.
+
+A subfolder such as ``arm=a`` adds the column ``arm`` to its files (Hive partitioning). Folders with a transaction log,
+such as Delta Lake's, and unfinished ones are refused, since their files are not the table's rows.
+"""
 
 from collections.abc import Iterator
 from itertools import islice

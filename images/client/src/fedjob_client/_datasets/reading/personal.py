@@ -1,4 +1,10 @@
-"""Find the columns that may identify patients, although the reader takes them for numbers or categories. Pure."""
+"""Find the columns that may identify patients, although the reader takes them for numbers or categories.
+
+Some show it by their name or their values: names, postcodes, dates of birth (`personal_content`). Others only behave
+like an id (`stand_ins`, `second_ids`). A site withholds such columns when it drafts its offer to a federation, and the
+table reader keeps the clearest cases from jobs (`identifies_patients`). All functions are pure heuristics; the site's
+policy can overrule them.
+"""
 
 import re
 from collections.abc import Mapping

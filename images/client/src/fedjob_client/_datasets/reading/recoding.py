@@ -1,4 +1,10 @@
-"""Apply a file's value labels and the rules of ``recode``, before the cells are interpreted."""
+"""Apply a file's value labels and the rules of ``recode``, before the cells are interpreted.
+
+``data.parameters.recode`` lets a site adapt its file to a job without editing it. For example,
+``weight: {from: wt_lb, missing: [999], factor: 0.4536}`` renames a column, empties a code, and converts the unit. Input
+and result are a `Grid` of raw cells, in which a *place* is a column's position, and *facts* are its metadata. No rule
+can turn an identifier or a date into a usable column.
+"""
 
 import math
 import re

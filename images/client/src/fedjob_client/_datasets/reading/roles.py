@@ -1,4 +1,13 @@
-"""Find and read the columns of the patient and of a given split. Imports pyarrow, so import it only after a fork."""
+"""Find and read the two columns that organise a table's rows: the patient's id, and a given train/test split.
+
+A site's limits count patients, not rows, and a patient's rows must stay on one side of the split. If
+``data.parameters.group`` names the id, `patient_keys` reads it. `likely_group` and `likely_split` find such columns
+where the parameters name none, so that the site can point them out.
+
+A `Grid` is the file's raw cells, and a *place* is a column's position. A column's *codes* number its distinct values
+from 0, with -1 for a missing one: ``a, b, a, NA`` has the codes ``0, 1, 0, -1``. This module imports pyarrow, so import
+it only after a fork.
+"""
 
 import re
 from collections.abc import Collection, Mapping, Sequence

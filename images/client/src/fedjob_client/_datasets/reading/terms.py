@@ -1,4 +1,8 @@
-"""What a site's policy states about a column that it offers. Must not import NumPy."""
+"""The statement of a site's policy about one column in its ``offer``: kind, unit and categories.
+
+A coordinator drafts jobs from these statements, so the reader refuses a file that contradicts them. This module must
+not import NumPy, since the site's policy imports it.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -2,6 +2,10 @@
 
 Hospitals and diagnoses also have codes that fix other columns. A short code therefore counts only if it fixes something
 that belongs to a person, such as the sex.
+
+One column *fixes* another if rows with the same code nearly always agree in the other. The reader asks here when no
+column has a name such as ``patient_id``: a site's limits count patients, so it has to notice repeated visits. A *place*
+is a column's position.
 """
 
 import re

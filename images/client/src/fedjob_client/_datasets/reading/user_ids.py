@@ -1,4 +1,8 @@
-"""Read the column of ``data.parameters.user``. Imports pyarrow, so import it only after a fork."""
+"""Read the column of ``data.parameters.user``. Imports pyarrow, so import it only after a fork.
+
+A *user* is the owner of some examples, such as their author. A simulation with the partition ``ByUser`` gives all rows
+of a user to one client, so every row needs an id. Only hashes of the ids are kept.
+"""
 
 import re
 from typing import Final

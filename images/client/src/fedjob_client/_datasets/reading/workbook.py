@@ -1,4 +1,9 @@
-"""Read one sheet of an xlsx, xls or ods workbook."""
+"""Read one sheet of an xlsx, xls or ods workbook into a `Grid`: named columns of raw cells.
+
+The library calamine reads the values. A scan of the XML comes first, which checks the sizes, and finds the sheet's
+`Markup`: merged cells, hidden rows, and formulas without a saved result. A cell that is merged over several rows counts
+for each. An uncalculated formula is an error only if its column is used.
+"""
 
 import datetime as dt
 import io

@@ -1,4 +1,9 @@
-"""Measure the sheets of an xlsx workbook, and find their hidden rows and uncalculated formulas."""
+"""Measure the sheets of an xlsx workbook, and find their hidden rows and uncalculated formulas.
+
+The workbook reader runs this scan of the XML before the library calamine reads the values. calamine does not report
+these things, and allocates the whole rectangle around all cells. So a sheet with a stray cell far away is rewritten
+without the empty rows and columns; its `Markup` keeps the original positions.
+"""
 
 import posixpath
 import re

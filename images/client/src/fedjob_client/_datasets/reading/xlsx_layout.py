@@ -1,6 +1,9 @@
 """Move the parts of an xlsx workbook to the places at which Excel saves them.
 
 The format lets a program name its parts freely, and link them by relationships. calamine expects Excel's names.
+
+An xlsx file is a zip archive, and its *parts* are the files in it. The workbook reader calls this, in memory, for an
+archive without ``xl/workbook.xml``, before it hands it to the library calamine.
 """
 
 import io

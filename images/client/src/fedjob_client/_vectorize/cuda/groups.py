@@ -1,4 +1,8 @@
-"""Choose how a group of built-in models trains on the client's GPU, and compare that with the CPU once."""
+"""Choose the class that trains many clients of a built-in model at once on a GPU, for ``training.vectorize``.
+
+Perceptrons use PyTorch, and regressions a Numba kernel. Before its first use in a process, the class trains a tiny
+model, and the result is compared with the CPU's. So a faulty GPU or library gives an error, and not a wrong model.
+"""
 
 from functools import cache, partial
 from typing import Final

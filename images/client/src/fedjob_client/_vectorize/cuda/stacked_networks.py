@@ -1,4 +1,8 @@
-"""Train a group of perceptrons on a GPU with PyTorch. Examples are copied by the chunk, and metrics read with it."""
+"""Train the perceptrons of many clients at once on a GPU with PyTorch, for ``training.vectorize``.
+
+The arithmetic is inherited from the CPU's class; this subclass only moves the arrays. Examples are copied to the GPU
+one *chunk* of steps at a time, and the metrics are read once for each chunk.
+"""
 
 from collections.abc import Callable
 from typing import Any

@@ -2,6 +2,10 @@
 
 Every operation treats each copy by itself, in shapes that do not depend on the others. The code of the networks and of
 the optimizers uses only what NumPy and PyTorch have in common.
+
+With ``training.vectorize``, each copy belongs to one client. Parameters, gradients and the optimizer's moments are
+arrays ``(copies, parameters)``; the weights of a layer are a view ``(copies, inputs, outputs)`` of them. The copies
+with the most steps come first, so those that are still *active* in a step are a prefix.
 """
 
 from collections.abc import Callable, Mapping, Sequence

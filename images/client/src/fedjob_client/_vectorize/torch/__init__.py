@@ -1,7 +1,13 @@
 """Train the clients of a `TorchTrainer` together, for ``training.vectorize``.
 
-A step of the default loop is recorded once as PyTorch's basic operations (`recording`), and replayed without modules or
-autograd (`replay`): for one client, or for a fixed number of them at once (`wide`). The user's code runs only in its
-own client's turn (`steps`), and a recording serves another client only if all that the code can read is equal there
-(`reach`). Some steps (`sampling`) are compared with the trainer's own (`comparison`). `group` has the entry.
+A step of the default loop is recorded once as PyTorch's basic operations (`recording`, `recorder`). The resulting
+`program` is replayed without modules or autograd (`replay`): for one client, or for 32 at once (`wide`). A recording
+serves another client only if all that the user's code can read is equal there (`captured_state`). Some steps
+(`sampling`) are compared with the trainer's own (`comparison`).
+
+Replay is used in place of ``torch.func.vmap`` because the user's code then runs once for each client, with that
+client's identity and seed (`steps`). So values that differ among clients stay right, and dropout has the masks of the
+ordinary loop. Where a trainer cannot be followed, add a refusal rather than more inspection.
+
+This folder imports PyTorch and `fedjob_client.torch`. Start with `group`.
 """

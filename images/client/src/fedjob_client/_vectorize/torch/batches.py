@@ -1,4 +1,9 @@
-"""A loader's batches as tensors and a description of all else."""
+"""Read, copy and describe the batches of a PyTorch loader, for ``training.vectorize``.
+
+An *indexed* loader is a plain ``DataLoader`` over tensors. Its batches are cut directly, which is faster, and uses the
+same random numbers. Any other loader is iterated as usual, but must not call the module. `described` gives the key
+under which the recorded step for a batch is cached: shapes, types, and all that is no tensor.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

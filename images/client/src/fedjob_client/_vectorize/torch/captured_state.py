@@ -3,6 +3,10 @@
 The walk follows the names in the user's code through attributes, classes, globals and closures. It finds more than is
 read, which costs only a further recording. The code of installed libraries counts as equal for all clients, and the
 attributes of their objects as read.
+
+``training.vectorize`` needs this to decide whether a step that was recorded for one client also holds for another. The
+description is a `Reach`: a tuple of comparable *tokens*, and the tensors that were met. For example, a loss that reads
+``self.margin`` gets one recording for each value of the margin.
 """
 
 import enum

@@ -2,6 +2,10 @@
 
 PyTorch reads some values without an operation, as in ``torch.tensor([x.sum()])``. A recording then holds them as
 constants, which neither it nor a walk through the code can see.
+
+This is the safety net of ``training.vectorize``, which records one step of a PyTorch trainer and replays it. It checks
+the first batches before any training, and a sample of the later ones. One difference refuses vectorizing for all
+clients of the process.
 """
 
 import math

@@ -1,4 +1,9 @@
-"""The clients of a `TorchTrainer` in one round."""
+"""Train the clients of a `TorchTrainer` together in one round: the entry of ``training.vectorize`` for PyTorch.
+
+The task runner calls `TorchGroup.lane` for each client, which lists its steps as recorded operations with their inputs.
+`TorchGroup.train` then replays the steps of up to 32 clients at once; such a step is *wide*. A client with a large
+model, or with batches of varying shapes, gains nothing from that, and trains alone within `lane`.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,4 +1,9 @@
-"""The tensors of a module that a training takes from the job's model, and their way back into an update."""
+"""Map the tensors of the job's model to flat, numbered blocks of memory, and trained blocks back to updates.
+
+``training.vectorize`` replays recorded PyTorch operations on such *blocks*, not on a module. A block's number is its
+*slot*, and a `Ref` gives the shape and strides of the tensor in it. The layout is made once in a round, and holds for
+the modules of all clients.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,9 @@
-"""The models of several clients as rows, and the steps of ``torch.optim``'s SGD, Adam and AdamW on them."""
+"""SGD, Adam and AdamW for the models of many clients at once, with the formulas of ``torch.optim``.
+
+``training.vectorize`` uses this in place of one optimizer for each client. Each tensor of the model is a *block*
+``(clients, elements)``, known by a number, its *slot*; a client's row is its *lane*. The steps include FedProx's term,
+an algorithm's correction such as Scaffold's, and gradient accumulation.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

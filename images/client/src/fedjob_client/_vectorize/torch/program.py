@@ -1,4 +1,9 @@
-"""A recorded step: operations on numbered blocks of memory, from a model and a batch to gradients and metrics."""
+"""The data types of a recorded PyTorch training step, which ``training.vectorize`` replays for many clients.
+
+A `Program` leads from a model and a batch to gradients and metrics. Its operations work on *blocks* of memory, each
+known by a number, its *slot*. For example, ``x @ w.T`` is one `Call` of ``mm``, whose second `Ref` points to the block
+of ``w`` with swapped strides; the transposition needs no operation.
+"""
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence

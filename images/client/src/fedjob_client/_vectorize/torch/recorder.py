@@ -1,4 +1,10 @@
-"""Write down the operations that PyTorch runs, and refuse those that a replay would get wrong."""
+"""Write down the operations that PyTorch runs, and refuse those that a replay would get wrong.
+
+``training.vectorize`` runs one training step inside a `Recorder`, and replays the operations for other batches and
+clients. Each tensor's memory becomes a numbered `Block`. Random numbers become *draws*, which each client repeats with
+its own seed. A replay cannot follow code that branches on a value of the batch or the model, as with
+``if loss.item() > 1``, so such code is refused.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,4 +1,10 @@
-"""Record the step of a trainer on a batch, and keep recordings for the clients that would give the same."""
+"""Record one training step of a `TorchTrainer`, and cache the recordings, for ``training.vectorize``.
+
+A recording holds the operations of ``forward``, ``loss``, the backward pass and ``metrics`` for one shape of batch. It
+may serve another client only if that trainer has an equal `Reach`: a description of all that the user's code can read.
+The `Library` keeps one *shelf* of recordings for each such description. Code with side effects that a replay would
+lose, such as drawing from NumPy, is refused here.
+"""
 
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence

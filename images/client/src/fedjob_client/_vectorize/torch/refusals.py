@@ -1,4 +1,8 @@
-"""The trainers and settings that cannot be vectorized, as far as that shows without a batch."""
+"""Refuse the PyTorch trainers and settings that ``training.vectorize`` cannot reproduce, before any batch is read.
+
+Vectorizing records a step of the default loop once, and replays it. It would miss an overridden loop, hooks and
+compiled modules, and supports neither mixed precision nor several GPUs. `refusal` words all errors of this folder.
+"""
 
 from collections.abc import Iterable
 from typing import Any, Final

@@ -1,4 +1,10 @@
-"""Run a program for one client, or for `WIDTH` clients at once."""
+"""Run a recorded PyTorch training step again, without modules or autograd, for ``training.vectorize``.
+
+The recording is a `Program`: operations on *blocks* of memory, each known by a number, its *slot*. A tensor is a
+*window* on a block, described by a `Ref`. `Replay` compiles the program into instructions that fetch their arguments
+quickly, and free each block after its last use. A *wide* replay computes `WIDTH` clients at once, with the clients as
+the first axis of every block.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace

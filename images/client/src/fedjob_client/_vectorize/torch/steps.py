@@ -1,4 +1,10 @@
-"""The default loop of one client, as the steps that it would take. They are listed in that client's turn."""
+"""List the steps that a `TorchTrainer`'s default loop would take for one client, without taking them.
+
+``training.vectorize`` runs this while the client's identity and seed are active. It reads the loader, finds or records
+the operations for each batch, and draws the random numbers, such as dropout masks, in the order of the real loop. The
+steps then need no more of the user's code, and can be replayed later with those of other clients. Keep the control flow
+in step with `TorchTrainer.fit`.
+"""
 
 from collections.abc import Iterator
 from typing import Any, NamedTuple

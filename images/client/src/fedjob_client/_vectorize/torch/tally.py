@@ -1,4 +1,8 @@
-"""The metrics of each client's epochs."""
+"""Average the metrics of replayed PyTorch steps by client and epoch, for ``training.vectorize``.
+
+A replay gives each metric as a tensor, with one value for each *lane*, that is, each client that trains in it. Reading
+a tensor makes a GPU wait, so the tensors of many steps are collected, and then read together.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

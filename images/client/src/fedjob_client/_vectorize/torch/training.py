@@ -1,4 +1,9 @@
-"""Take the steps of one client, or those of several in lockstep."""
+"""Train PyTorch clients by replaying their recorded steps: one client alone, or several in lockstep.
+
+This is the inner loop of ``training.vectorize``. Each client, or *lane*, has a queue of steps. In every iteration, the
+lanes whose next steps have the same recording take them in one *wide* replay. A lane with an unusual batch, such as a
+short last one, takes it alone.
+"""
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

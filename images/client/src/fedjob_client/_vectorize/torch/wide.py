@@ -2,6 +2,10 @@
 
 Every tensor has the clients as its first axis, with the largest stride. An operation runs for all at once only if a
 trial shows that each place gives the same bits; otherwise it runs for one after the other.
+
+``training.vectorize`` asks here for the *rule* of each operation in a recorded PyTorch step: a function that does the
+same for all clients. A rule of ours is tried first, such as ``bmm`` for ``mm``, and then ``torch.vmap``. A `Ref`
+describes one client's tensor as a view of a numbered block of memory.
 """
 
 import warnings

@@ -1,4 +1,8 @@
-"""Messages between a client and its other ranks, sent over an unnamed socket pair."""
+"""Messages between a client and the helper processes, or *ranks*, that train on its further GPUs.
+
+A training is one `Begin`, a `Part` for each batch, an `EndEpoch` after each epoch, and an `End`. The messages are
+pickled over an unnamed socket pair. Gradients and weights travel through ``torch.distributed`` instead.
+"""
 
 import pickle
 from dataclasses import dataclass

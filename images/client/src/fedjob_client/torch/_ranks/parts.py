@@ -1,4 +1,8 @@
-"""Divide a batch among ranks."""
+"""Divide a batch by rows among *ranks*: the processes, one for each GPU, that train one client.
+
+For example, 10 rows on 3 ranks give parts of 4, 3 and 3 rows. Each part keeps the nesting of the batch, and is copied
+to the CPU, since it is pickled for another process.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from itertools import accumulate, pairwise

@@ -1,4 +1,9 @@
-"""The program of a further rank. Its argument is the file descriptor of its connection to the client."""
+"""The main program of a helper process, or *rank*, that trains on one of a client's further GPUs.
+
+Its argument is the file descriptor of its connection to the client. For each training it receives a copy of the
+trainer, and then computes the gradients of the parts of batches that the client sends. After any error it reports the
+failure and exits.
+"""
 
 import gc
 import os
