@@ -7,7 +7,7 @@ from torch.nn.functional import cross_entropy
 from torch.utils.data import DataLoader, TensorDataset
 
 from fedjob_client._vectorize.torch import sampling
-from fedjob_client._vectorize.torch.comparison import Comparison
+from fedjob_client._vectorize.torch.comparison import ReplayComparison
 from fedjob_client.errors import SettingsError
 from tests.adapters.test_vectorized import assert_like_the_loop, bits
 from tests.adapters.vectorized_zoo import ZOO, Dense, Host, with_loss, with_model
@@ -109,7 +109,7 @@ def test_a_difference_late_in_a_training_is_refused():
 def test_comparing_every_step_changes_no_bit(model, monkeypatch):
     monkeypatch.setattr(sampling, "FIRST_USES", 1000)
     compared = Host(ZOO[model], epochs=1).together([0, 5])
-    monkeypatch.setattr(Comparison, "check", lambda *_, **__: None)
+    monkeypatch.setattr(ReplayComparison, "check", lambda *_, **__: None)
     uncompared = Host(ZOO[model], epochs=1).together([0, 5])
     assert list(map(bits, compared.values())) == list(map(bits, uncompared.values()))
 

@@ -41,13 +41,13 @@ def kernels():
 
 def _launched_for_a_group(link):
     from fedjob_client._vectorize.cuda.stacked_regressions import StackedRegressions, group_kernel  # noqa: PLC0415
-    from fedjob_client._vectorize.dense.stacked_batches import Plan, chunks  # noqa: PLC0415
+    from fedjob_client._vectorize.dense.stacked_batches import BatchPlan, chunks  # noqa: PLC0415
     from fedjob_client.builtin import make_model  # noqa: PLC0415
     from fedjob_client.trainer import TrainConfig  # noqa: PLC0415
 
     model, config = make_model(link), TrainConfig(round=1)
     kind = type("OnGpu", (StackedRegressions,), {"link": link, "on_device": nullcontext})
-    plan = Plan(examples=Split(x=np.ones((4, 3)), y=np.arange(4) % 2), class_weights=None, config=config)
+    plan = BatchPlan(examples=Split(x=np.ones((4, 3)), y=np.arange(4) % 2), class_weights=None, config=config)
     with np.errstate(all="ignore"):  # nothing has written the results
         descent = kind(model, model.init(None, (3,), 2), config, [None])
         descent.run(next(chunks([plan], 1, model.dtype)), config.check_cancelled)

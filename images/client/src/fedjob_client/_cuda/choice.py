@@ -146,7 +146,8 @@ def choose_training(
         if device is Device.GPU:
             raise
         # Expected on a machine without a GPU; otherwise the GPU is paid for and idle.
-        level, cause = logging.WARNING if cuda_available() else logging.INFO, _cause(error)
+        level = logging.WARNING if cuda_available() else logging.INFO
+        cause = _cause(error)
         _log.log(level, "device: Auto: computing on the CPU: %s", cause)
         return None, cause
     _log.info("training on %s", "Numba's CUDA simulator, instead of a GPU" if is_simulated() else "a GPU")
@@ -185,7 +186,9 @@ def _network(model: Model, train: Split, *, is_checked: bool = False) -> TrainOn
 
 
 def _regression(model: Model, train: Split, classes: int | None, *, is_checked: bool = False) -> TrainOnGpu:
-    scores = classes or 1 if isinstance(model, SoftmaxRegression) else 1
+    scores = 1
+    if isinstance(model, SoftmaxRegression) and classes:
+        scores = classes
     link = _link_of(model)
     if not is_checked:
         check_gpu()
@@ -193,7 +196,8 @@ def _regression(model: Model, train: Split, classes: int | None, *, is_checked: 
         from fedjob_client._cuda.gradient import GpuGradient, try_out  # noqa: PLC0415
         from fedjob_client._cuda.kernels import shape_of  # noqa: PLC0415
 
-    shape, ordinal = shape_of(train.x.shape[1], scores), own_ordinal()
+    shape = shape_of(train.x.shape[1], scores)
+    ordinal = own_ordinal()
     with _on_gpu(ordinal):
         gradient = GpuGradient(link, train, shape)
         if not is_checked:

@@ -62,8 +62,12 @@ class Buffers:
     """
 
     def __init__(self, link: str, split: Split, shape: Shape, *, is_streamed: bool) -> None:
-        self._link, self._split, self._shape, self._is_streamed = link, split, shape, is_streamed
-        self._compute, self._copy = cuda.stream(), cuda.stream()
+        self._link = link
+        self._split = split
+        self._shape = shape
+        self._is_streamed = is_streamed
+        self._compute = cuda.stream()
+        self._copy = cuda.stream()
         self._partials = cuda.device_array((max_tiles(shape, len(split)), shape.outputs), dtype=np.float64)
         self._totals = cuda.device_array(shape.outputs, dtype=np.float64)
         self._params = cuda.device_array((shape.features + 1, shape.classes), dtype=np.float32)
@@ -130,7 +134,8 @@ class Buffers:
         outputs = self._shape.outputs
         width, lanes = (16, 64) if outputs <= SMALL_OUTPUTS else (32, 8)
         if self._shape.threads < 32:  # threads are slow in the simulator
-            width, lanes = min(width, outputs, 8), 2
+            width = min(width, outputs, 8)
+            lanes = 2
         reduce = reduction_kernel(width, lanes)
         reduce[-(-outputs // width), (width, lanes), self._compute](self._partials, tiles, self._totals)
 
@@ -146,11 +151,14 @@ class Buffers:
         """Copy a piece of examples into a buffer from row ``begin`` on, after the kernels that use it."""
         stage = next(self._stages)
         stage.used.synchronize()
-        x, y = self._split.x[rows], self._split.y[rows]
-        size, end = len(y), begin + len(y)
+        x = self._split.x[rows]
+        y = self._split.y[rows]
+        size = len(y)
+        end = begin + len(y)
         try:
             with np.errstate(over="raise"):
-                (stage.examples[:, :size].T if self._shape.is_narrow else stage.examples[:size])[:] = x
+                staged_rows = stage.examples[:, :size].T if self._shape.is_narrow else stage.examples[:size]
+                staged_rows[:] = x
                 stage.labels[:size] = y
         except FloatingPointError:
             raise DataError("the data have values beyond float32, which a GPU computes in: use device CPU") from None
@@ -194,7 +202,9 @@ class GpuGradient:
             raise DataError(
                 f"the data have labels from {split.y.min()} to {split.y.max()}, the model {classes} classes"
             )
-        self._link, self._split, self._shape = link, split, shape
+        self._link = link
+        self._split = split
+        self._shape = shape
         self._is_streamed = False
         self._buffers: Buffers | None = None
 
@@ -212,9 +222,9 @@ class GpuGradient:
         totals = self._totals(params, rows)
         count = len(self._split) if rows is None else len(rows)
         factor = 2.0 if self._link == "linear" else 1.0
-        found = totals[:-METRICS].reshape(self._shape.features + 1, self._shape.classes) * (factor / count)
-        out["w"][...] = found[:-1].reshape(out["w"].shape)
-        out["b"][...] = found[-1]
+        gradient = totals[:-METRICS].reshape(self._shape.features + 1, self._shape.classes) * (factor / count)
+        out["w"][...] = gradient[:-1].reshape(out["w"].shape)
+        out["b"][...] = gradient[-1]
         right = totals[-1]
         return Sums(float(totals[-2]), int(right) if np.isfinite(right) else 0)
 
@@ -224,8 +234,8 @@ class GpuGradient:
                 with named(f"training {self._link} regression on the GPU"):
                     if self._buffers is None:
                         self._buffers = Buffers(self._link, self._split, self._shape, is_streamed=self._is_streamed)
-                    found: Array = self._buffers.totals(params, rows)
-                    return found
+                    totals: Array = self._buffers.totals(params, rows)
+                    return totals
             except GpuOutOfMemoryError as error:
                 if self._is_streamed:
                     piece = piece_rows(self._shape, len(self._split))
@@ -234,7 +244,8 @@ class GpuGradient:
                         f"the GPU has no memory for {piece} examples at a time ({needed} bytes in addition to the "
                         "kernels); use a GPU that no other program uses, or fewer features"
                     ) from error
-            self._buffers, self._is_streamed = None, True
+            self._buffers = None
+            self._is_streamed = True
 
 
 TRIED_EXAMPLES: Final = 5
@@ -256,9 +267,9 @@ def try_out(link: str, model: Model, shape: Shape) -> None:
     tried = Split(x=x.astype(model.dtype), y=np.arange(TRIED_EXAMPLES) % max(shape.classes, 2))
     size = (shape.features, shape.classes) if link == "softmax" else (shape.features,)
     params = {"w": np.zeros(size, model.dtype), "b": np.zeros(shape.classes, model.dtype)}
-    found, expected = ({name: np.empty_like(array) for name, array in params.items()} for _ in range(2))
-    sums = GpuGradient(link, tried, shape)(params, found)
+    on_gpu, expected = ({name: np.empty_like(array) for name, array in params.items()} for _ in range(2))
+    sums = GpuGradient(link, tried, shape)(params, on_gpu)
     reference = model.gradient(params, tried.x, tried.y, expected)
-    agree = all(np.allclose(found[name], expected[name], rtol=CLOSE, atol=CLOSE) for name in params)
+    agree = all(np.allclose(on_gpu[name], expected[name], rtol=CLOSE, atol=CLOSE) for name in params)
     if not agree or not np.isclose(sums.loss, reference.loss, rtol=CLOSE) or sums.correct != reference.correct:
         raise GpuUnavailableError("the kernels' results differ between this GPU and the CPU; please report this")

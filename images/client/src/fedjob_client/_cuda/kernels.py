@@ -97,7 +97,12 @@ def shape_of(features: int, classes: int, *, threads: int | None = None) -> Shap
         threads = SIMULATED_THREADS
     elif threads is None:
         is_narrow = classes == 1 and features <= NARROW_FEATURES
-        threads = 256 if is_narrow else 128 if classes <= FEW_CLASSES else 32
+        if is_narrow:
+            threads = 256
+        elif classes <= FEW_CLASSES:
+            threads = 128
+        else:
+            threads = 32
     return Shape(features=features, classes=classes, threads=threads)
 
 
@@ -173,7 +178,7 @@ def softmax(scores: Any, label: Any) -> Any:
         if scores[c] > scores[best]:
             best = c
     top = scores[best]
-    own = scores[label] - top
+    label_score = scores[label] - top
     total = ZERO
     for c in range(scores.shape[0]):
         scores[c] = np.float32(math.exp(scores[c] - top))
@@ -181,7 +186,7 @@ def softmax(scores: Any, label: Any) -> Any:
     for c in range(scores.shape[0]):
         scores[c] /= total
     scores[label] -= ONE
-    return np.float32(math.log(total)) - own, 1 if best == label else 0
+    return np.float32(math.log(total)) - label_score, 1 if best == label else 0
 
 
 LINKS: Final = MappingProxyType({link.__name__: cuda.jit(device=True)(link) for link in (linear, logistic, softmax)})
@@ -222,11 +227,22 @@ def gradient_kernel(link: str, shape: Shape, *, gathers: bool) -> Any:
 
 def _narrow(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a compile-time constant
     """Use one thread per example, with coalesced reads, and weights and sums in registers."""
-    features, threads = shape.features, shape.threads
+    features = shape.features
+    threads = shape.threads
     # With few features, a thread loads several examples at once to hide the memory's latency.
-    unrolled = 4 if features <= 2 else 2 if features <= 8 else 1
-    bias, losses, rights = features, features + 1, features + 2
-    outputs, parameters, kept = shape.outputs, shape.parameters, unrolled * features  # constants of the compiled kernel
+    if features <= 2:
+        unrolled = 4
+    elif features <= 8:
+        unrolled = 2
+    else:
+        unrolled = 1
+    bias = features
+    losses = features + 1
+    rights = features + 2
+    # These are constants of the compiled kernel.
+    outputs = shape.outputs
+    parameters = shape.parameters
+    kept = unrolled * features
 
     @cuda.jit
     def gradient(columns, labels, order, params, partials, examples, rows_per_tile, first_tile):
@@ -281,7 +297,8 @@ def _wide(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a co
     Both have coalesced reads: the first through a staging area in shared memory, the second directly, mostly from the
     second-level cache. The intercept is a feature that is 1.
     """
-    classes, threads = shape.classes, shape.threads
+    classes = shape.classes
+    threads = shape.threads
     padded = STAGED + 1  # avoids bank conflicts when threads read a column
 
     @cuda.jit
@@ -305,7 +322,8 @@ def _wide(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a co
             for first in range(0, features, STAGED):
                 width = min(STAGED, features - first)
                 for element in range(thread, threads * STAGED, threads):
-                    r, j = element // STAGED, element % STAGED
+                    r = element // STAGED
+                    j = element % STAGED
                     if r < count and j < width:
                         row = order[base + r] if gathers else base + r
                         staged[r, j] = rows[row, first + j]

@@ -45,16 +45,19 @@ class GpuNetwork:
     """
 
     def __init__(self, model: Model, train: Split, *, device: str) -> None:
-        self._model, self._device = model, torch.device(device)
+        self._model = model
+        self._device = torch.device(device)
         self._most = len(train)
         """Examples whose gradient is computed at once; halved when memory runs out."""
-        x, y = torch.from_numpy(train.x[:]), torch.from_numpy(train.y)
+        x = torch.from_numpy(train.x[:])
+        y = torch.from_numpy(train.y)
         try:
             with named("copying the examples to the GPU"):
-                x, y = x.to(self._device), y.to(self._device)
+                x, y = x.to(self._device), y.to(self._device)  # both or neither
         except GpuOutOfMemoryError:
             torch.cuda.empty_cache()  # then each batch is copied when it is used
-        self._x, self._y = x, y
+        self._x = x
+        self._y = y
 
     def train(self, params: Params, config: TrainConfig, validate: Validate | None = None) -> tuple[Params, Metrics]:
         """Return the trained parameters and the last epoch's metrics."""
@@ -69,15 +72,16 @@ class GpuNetwork:
     def try_out(self) -> None:
         """Compare the gradient of a few examples with the CPU's."""
         count = min(TRIED_EXAMPLES, len(self._y))
-        x, y = self._x[:count].cpu().numpy(), self._y[:count].cpu().numpy()
+        x = self._x[:count].cpu().numpy()
+        y = self._y[:count].cpu().numpy()
         params = self._model.init(np.random.default_rng(0), x.shape[1:], int(self._y.max()) + 1)
         expected = {name: np.empty_like(array) for name, array in params.items()}
         loss = self._model.gradient(params, x, y, expected).loss
         with reproducible(), without_tf32():  # its rounding flips decisions of pooling and relu
             tensors = {name: self._parameter(array) for name, array in params.items()}
-            found = float(self._gradient(tensors, {}, self._rows(np.arange(count))).loss)
+            gpu_loss = float(self._gradient(tensors, {}, self._rows(np.arange(count))).loss)
         agree = all(_close(tensors[name].grad.cpu().numpy(), array) for name, array in expected.items())
-        if not agree or abs(found - loss) > CLOSE * max(1.0, loss):
+        if not agree or abs(gpu_loss - loss) > CLOSE * max(1.0, loss):
             raise GpuUnavailableError("PyTorch's results differ between this GPU and the CPU; please report this")
 
     def _rows(self, rows: Array) -> Any:
@@ -106,7 +110,8 @@ class GpuNetwork:
         out.clear()
         for tensor in tensors.values():
             tensor.grad = None
-        loss, correct = 0.0, 0
+        loss = 0.0
+        correct = 0
         for part in rows.split(self._most):
             x, y = (whole[part].to(self._device, non_blocking=True) for whole in (self._x, self._y))
             scores = _forward(tensors, x)
@@ -135,7 +140,8 @@ def _forward(tensors: dict[str, Any], x: Any) -> Any:
             kernel = tensors[f"w{first}"].permute(3, 2, 0, 1)
             x = functional.conv2d(x, kernel, padding=kernel.shape[2] // 2)
             x = functional.relu(functional.max_pool2d(x, 2) + tensors[f"b{first}"][:, None, None])
-        x, first = x.permute(0, 2, 3, 1).flatten(1), 3
+        x = x.permute(0, 2, 3, 1).flatten(1)
+        first = 3
     for layer in range(first, layers):
         x = functional.relu(x @ tensors[f"w{layer}"] + tensors[f"b{layer}"])
     return x @ tensors[f"w{layers}"] + tensors[f"b{layers}"]
@@ -150,5 +156,5 @@ def _optimizer(tensors: list[Any], config: TrainConfig) -> Any:
     return torch.optim.SGD(tensors, momentum=settings.momentum, **plain)
 
 
-def _close(found: Array, expected: Array) -> bool:
-    return bool(np.abs(found - expected).max() <= CLOSE * np.abs(expected).max())
+def _close(actual: Array, expected: Array) -> bool:
+    return bool(np.abs(actual - expected).max() <= CLOSE * np.abs(expected).max())

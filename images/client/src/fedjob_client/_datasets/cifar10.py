@@ -49,7 +49,7 @@ class _Stub:
         self.state = state
 
 
-class _Unpickler(pickle._Unpickler):  # noqa: SLF001 - the version in C allocates any memory that a damaged file demands
+class _StubUnpickler(pickle._Unpickler):  # noqa: SLF001 - the version in C allocates any memory that a damaged file demands
     """Unpickler that creates lists, dicts and stubs only, so that a pickle cannot run code."""
 
     @override
@@ -69,7 +69,7 @@ def read_pickle(data: bytes) -> tuple[Array, Array]:
         ValueError: It is not such a file.
     """
     try:
-        batch = _Unpickler(io.BytesIO(data), encoding="bytes").load()
+        batch = _StubUnpickler(io.BytesIO(data), encoding="bytes").load()
         _, shape, kind, is_fortran, content = batch[b"data"].state
         is_valid = shape == (RECORDS, PIXELS) and kind.arguments[0] == b"u1" and not is_fortran
         pixels = np.frombuffer(content, dtype=np.uint8).reshape(RECORDS, PIXELS)
@@ -129,13 +129,13 @@ def _read(path: Path, version: Version, stems: tuple[str, ...]) -> Split:
     names = [f"{stem}{version.suffix}" for stem in stems]
     files = _in_archive(path, version, names) if path.is_file() else _in_folder(path, names)
     try:
-        found = {name: _batch(file, version, f"{path}: {name}") for name, file in files}
+        batches = {name: _batch(file, version, f"{path}: {name}") for name, file in files}
     except (tarfile.TarError, zlib.error, EOFError, OSError) as error:
         raise DataError(f"{path}: cannot be read: {error}; download it again") from error
-    missing = [name for name in names if name not in found]
+    missing = [name for name in names if name not in batches]
     if missing:
         raise DataError(f"{path}: has no {version.folder}/{missing[0]}; download it again")
-    pixels, labels = zip(*(found[name] for name in names), strict=True)
+    pixels, labels = zip(*(batches[name] for name in names), strict=True)
     return Split(x=np.concatenate(pixels), y=np.concatenate(labels), image=IMAGE)
 
 
@@ -166,7 +166,8 @@ def _batch(file: IO[bytes], version: Version, what: str) -> tuple[Array, Array]:
             seen = "more" if len(data) > size else len(data)
             raise DataError(f"{what}: a batch of CIFAR-10 has {size} bytes, this file has {seen}; download it again")
         table = np.frombuffer(data, dtype=np.uint8).reshape(RECORDS, 1 + PIXELS)
-        planes, labels = table[:, 1:], table[:, 0].astype(np.int64)
+        planes = table[:, 1:]
+        labels = table[:, 0].astype(np.int64)
     else:
         try:
             planes, labels = read_pickle(file.read(MAX_PICKLE_BYTES))

@@ -38,16 +38,14 @@ _BLOCK: Final = 32
 def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = None) -> Split:
     """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
     form = FileFormat(**settings.model_dump(include=set(FileFormat.model_fields)))
-    named = [*(settings.features or ()), *([settings.label] if isinstance(settings.label, str) else [])]
-    named += [] if settings.user is None else [settings.user]
-    has_unused = settings.features is not None and settings.label is not None
-    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
-    wanted = guard.offer.limited(wanted) if guard else wanted
-    wanted = wanted.with_roles(settings.group)
+    wanted = _wanted(settings, guard)
     grid, notes = _grid(path, settings, form, wanted, guard)
-    group = None if wanted.group is None else place_of(grid, wanted.group, "group", is_secret=guard is not None)
-    patients = None if group is None else patient_keys(grid, group, form, notes)
-    grid = grid if patients is None else by_patient(grid, patients)
+    group = None
+    patients = None
+    if wanted.group is not None:
+        group = place_of(grid, wanted.group, "group", is_secret=guard is not None)
+        patients = patient_keys(grid, group, form, notes)
+        grid = by_patient(grid, patients)
     names = [grid.name(place) for place in range(len(grid.columns))]
     if len(names) < 2:
         raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
@@ -61,8 +59,8 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     if not features:
         raise DataError("has only a label and a user, expected features too")
     if settings.features is not None:
-        found = _places(settings.features, [names[place] for place in features], " to learn from")
-        features = [features[position] for position in found]
+        positions = _places(settings.features, [names[place] for place in features], " to learn from")
+        features = [features[position] for position in positions]
     image = settings.image
     if image is not None and math.prod(image) != len(features):
         raise DataError(f"a line has {len(features)} features, an image of {image} has {math.prod(image)}")
@@ -88,6 +86,19 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     )
 
 
+def _wanted(settings: CsvParameters, guard: CsvGuard | None) -> Wanted:
+    """Return the reader's options for the columns that the parameters name, within a site's terms."""
+    named = list(settings.features or ())
+    if isinstance(settings.label, str):
+        named.append(settings.label)
+    if settings.user is not None:
+        named.append(settings.user)
+    has_unused = settings.features is not None and settings.label is not None
+    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
+    wanted = guard.offer.limited(wanted) if guard else wanted
+    return wanted.with_roles(settings.group)
+
+
 def _grid(
     path: Path, settings: CsvParameters, form: FileFormat, wanted: Wanted, guard: CsvGuard | None
 ) -> tuple[Grid, list[str]]:
@@ -106,7 +117,8 @@ def _grid(
 
 def matrix(grid: Grid, places: Sequence[int], form: FileFormat, notes: list[str], remedy: str = _REMEDY) -> Array:
     """Return some columns as rows of float64; raise `DataError` for a cell that is not a number."""
-    columns, x = Columns(grid, form, notes, remedy), np.empty((grid.rows, len(places)))
+    columns = Columns(grid, form, notes, remedy)
+    x = np.empty((grid.rows, len(places)))
     for start in range(0, len(places), _BLOCK):
         block = [columns.read(place, Kind.NUMBER).values for place in places[start : start + _BLOCK]]
         x[:, start : start + _BLOCK] = np.array(block).T
@@ -132,12 +144,12 @@ def _places(wanted: Sequence[str], names: list[str], purpose: str) -> list[int]:
     places = []
     for name in wanted:
         alike = by_key.get(name_key(name), [])
-        found = [place for place in alike if names[place] == spelling(name)] or alike
-        if not found:
+        matches = [place for place in alike if names[place] == spelling(name)] or alike
+        if not matches:
             raise DataError(f"has no column {name!r}{purpose}; it has {shortened([at[:40] for at in names], 20)}")
-        if len(found) > 1:
+        if len(matches) > 1:
             raise DataError(f"the header has the name {name!r} twice; rename one column")
-        places += found
+        places += matches
     if len(set(places)) < len(places):
         raise DataError("data.parameters.features: a column is named twice")
     return places
@@ -147,7 +159,8 @@ def _targets(grid: Grid, place: int, settings: CsvParameters, form: FileFormat, 
     classes = settings.classes
     if isinstance(classes, tuple):
         return _named_classes(grid, place, classes)
-    values, what = matrix(grid, [place], form, notes, _LABEL_REMEDY)[:, 0], f"column {grid.name(place)}"
+    values = matrix(grid, [place], form, notes, _LABEL_REMEDY)[:, 0]
+    what = f"column {grid.name(place)}"
     if isinstance(classes, int):
         return class_labels(values, classes, what)
     if (values % 1).any():

@@ -8,8 +8,8 @@ position. This module imports pyarrow, so import it only after a fork.
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from pathlib import Path
+from typing import NoReturn
 
 import numpy as np
 
@@ -21,11 +21,7 @@ from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError, RefusedError
-from fedjob_protocol._tables.patients import (
-    counted_unit,
-    patients_by_code,
-    patients_of,
-)
+from fedjob_protocol._tables.patients import counted_unit, patients_by_code, patients_of
 
 
 class CsvGuard:
@@ -37,51 +33,79 @@ class CsvGuard:
     """
 
     def __init__(self, offer: Offer, training_rows: Callable[[int, Array | None], Array]) -> None:
-        self.offer, self._training_rows = offer, training_rows
-        self._labels = Counter[str]()
-        self._is_first = True
+        self.offer = offer
+        self._training_rows = training_rows
+        self._patients_by_label = Counter[str]()
+        """The number of training patients with each label, by the label's key."""
+        self._is_training_file = True
+        """True until `check_examples`, the last check of a file, has seen the first one."""
 
     def check_delimiter(self, path: Path, grid: Grid, form: FileFormat, wanted: Wanted) -> None:
         """Refuse a delimiter of the job that cuts cells apart, such as dates into numbers."""
         if "delimiter" not in self.offer.chosen:
             return
-        with suppress(DataError):  # the file needs a delimiter that is never guessed
-            own = read_grid(path, form.model_copy(update={"delimiter": None}), wanted, [])
-            if len(own.columns) > 1 and not own.columns[0].equals(grid.columns[0]):
-                raise RefusedError("data: the file seems to have another delimiter; set it in the site's policy")
+        without_delimiter = form.model_copy(update={"delimiter": None})
+        try:
+            guessed = read_grid(path, without_delimiter, wanted, [])
+        except DataError:  # the file needs a delimiter that is never guessed
+            return
+        if len(guessed.columns) > 1 and not guessed.columns[0].equals(grid.columns[0]):
+            raise RefusedError("data: the file seems to have another delimiter; set it in the site's policy")
 
     def check_classes(self, grid: Grid, label: int) -> None:
         """Refuse rare labels, before an error about the job's ``classes`` could tell which they are."""
-        if self.offer.min_cell == 1:
+        min_cell = self.offer.min_cell
+        if min_cell == 1:
             return
-        texts, codes = distinct(grid.columns[label])
-        keys = list(map(value_key, texts.to_pylist()))
-        if self._is_first:
+        spellings, spelling_of_row = distinct(grid.columns[label])
+        keys = [value_key(spelling) for spelling in spellings.to_pylist()]
+        if self._is_training_file:
             rows = self._training_rows(grid.rows, grid.patients)
-            classes, positions = np.unique(keys, return_inverse=True)
-            sizes = patients_by_code(positions[codes[rows]], patients_of(grid.patients, rows))
-            self._labels.update(dict(zip(classes.tolist(), sizes.tolist(), strict=False)))
-        self._refuse(grid, [label] if any(self._labels[key] < self.offer.min_cell for key in keys) else [])
+            classes, class_of_spelling = np.unique(keys, return_inverse=True)
+            class_of_row = class_of_spelling[spelling_of_row[rows]]
+            counts = patients_by_code(class_of_row, patients_of(grid.patients, rows))
+            # The last classes have no count if only held-out rows have them.
+            for key, count in zip(classes.tolist(), counts.tolist(), strict=False):
+                self._patients_by_label[key] += count
+        if any(self._patients_by_label[key] < min_cell for key in keys):
+            self._refuse_small_groups(grid, [label])
 
     def check_examples(
         self, grid: Grid, features: Sequence[int], label: int, x: Array, y: Array, *, has_classes: bool
     ) -> None:
-        """Refuse columns in which few training rows stand out."""
-        offer, is_first, self._is_first = self.offer, self._is_first, False
-        if offer.min_cell == 1 or not is_first:
+        """Refuse columns in which few training patients stand out.
+
+        Args:
+            grid: The file's cells.
+            features: The position in the file of each column of ``x``.
+            label: The position of ``y``.
+            x: The features, ``(rows, features)``.
+            y: The labels, ``(rows,)``.
+            has_classes: True if the parameters say that the labels are classes.
+        """
+        if not self._is_training_file:
             return
-        # A custom trainer may take any whole numbers for classes.
-        has_classes |= offer.has_custom_trainer and "label" not in offer.own
-        columns = {label: y if has_classes else y.astype(np.float64)}
-        if offer.own.isdisjoint({"features", "image"}):
-            columns |= dict(zip(features, x.T, strict=True))
+        self._is_training_file = False
+        offer = self.offer
+        if offer.min_cell == 1:
+            return
+
+        # `singles_out` takes integers for classes, and floats for measurements.
+        trainer_may_see_classes = offer.has_custom_trainer and "label" not in offer.own
+        if not (has_classes or trainer_may_see_classes):
+            y = y.astype(np.float64)
+        columns = {label: y}
+        site_chose_features = "features" in offer.own or "image" in offer.own
+        if not site_chose_features:
+            columns.update(zip(features, x.T, strict=True))
+
         rows = self._training_rows(grid.rows, grid.patients)
         patients = patients_of(grid.patients, rows)
-        small = [place for place, values in columns.items() if singles_out(values[rows], offer.min_cell, patients)]
-        self._refuse(grid, small)
+        revealing = [place for place, values in columns.items() if singles_out(values[rows], offer.min_cell, patients)]
+        if revealing:
+            self._refuse_small_groups(grid, revealing)
 
-    def _refuse(self, grid: Grid, places: Sequence[int]) -> None:
-        if places:
-            keys = (name_key(grid.name(place)) for place in places)
-            rule = small_groups_rule(keys, self.offer.min_cell, counted_unit(grid.patients))
-            raise RefusedError(f"{rule}; use other columns, or state the exception in the site's policy")
+    def _refuse_small_groups(self, grid: Grid, places: Sequence[int]) -> NoReturn:
+        keys = [name_key(grid.name(place)) for place in places]
+        rule = small_groups_rule(keys, self.offer.min_cell, counted_unit(grid.patients))
+        raise RefusedError(f"{rule}; use other columns, or state the exception in the site's policy")

@@ -45,7 +45,8 @@ class ColumnOrder:
     def arrange(self, dataset: Dataset) -> Dataset:
         """Return a data set in the wanted order, and note its columns."""
         if (split := dataset.loaded) is not None and split.heading is not None:
-            names, label = keys_of(split.names), split.heading.label
+            names = keys_of(split.names)
+            label = split.heading.label
             self.found = CsvColumns(
                 count=split.x.shape[1],
                 names=_compact(names),
@@ -67,16 +68,21 @@ class ColumnOrder:
 
     def adopt(self, wanted: tuple[str, ...]) -> bool:
         """Take the order of a task; return whether examples that were read have another."""
-        before, self.wanted = self.model, wanted
+        before = self.model
+        self.wanted = wanted
         return self.model != before
 
     def told(self, *, hides_names: bool) -> CsvColumns:
         """Return what the operator learns."""
-        found = self.found
-        if all(map(NUMERAL.fullmatch, found.names)):  # they could be a row
-            found = found.model_copy(update={"names": (), "label": None})
-        hashes = {"names": tuple(map(hashed, found.names)), "label": found.label and hashed(found.label), "notes": ()}
-        return found.model_copy(update=hashes) if hides_names else found
+        columns = self.found
+        if all(map(NUMERAL.fullmatch, columns.names)):  # they could be a row
+            columns = columns.model_copy(update={"names": (), "label": None})
+        hashes = {
+            "names": tuple(map(hashed, columns.names)),
+            "label": columns.label and hashed(columns.label),
+            "notes": (),
+        }
+        return columns.model_copy(update=hashes) if hides_names else columns
 
 
 def column_order(config: ClientConfig) -> ColumnOrder | None:

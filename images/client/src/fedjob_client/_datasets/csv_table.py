@@ -41,7 +41,9 @@ SPLIT_SEED: Final = 4180
 @built_in("csv", CsvParameters, needs_path=True)
 def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
     """Return the data set ``csv``."""
-    paths = [path_of(config), *([Path(settings.test_path)] if settings.test_path is not None else [])]
+    paths = [path_of(config)]
+    if settings.test_path is not None:
+        paths.append(Path(settings.test_path))
     for path in paths:
         if not path.is_file():
             raise DataError(f"{path}: there is no such file")
@@ -52,9 +54,12 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
 
         offer = offer_of(config)
         check_not_member(settings.user, offer)
-        guard = (
-            None if offer is None else CsvGuard(offer, _rows if len(paths) == 1 else lambda total, _: np.arange(total))
-        )
+        if offer is None:
+            guard = None
+        elif settings.test_path is None:
+            guard = CsvGuard(offer, training_rows=_rows)
+        else:
+            guard = CsvGuard(offer, training_rows=lambda total, _: np.arange(total))
         tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
         if len(tables) == 2:
             refuse_parted_patients(tables[paths[0]].patients, tables[paths[1]].patients, str(paths[1]), "testPath")
@@ -82,7 +87,8 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
 def _rows(total: int, patients: Array | None = None, *, is_held_out: bool = False) -> Array:
     if patients is not None and has_repeats(patients):
         return np.flatnonzero(held_out_patients(patients, 1 / HELD_OUT_PART, "data csv") == is_held_out)
-    order, count = random_generator(SPLIT_SEED).permutation(total), total // HELD_OUT_PART
+    order = random_generator(SPLIT_SEED).permutation(total)
+    count = total // HELD_OUT_PART
     return np.sort(order[:count] if is_held_out else order[count:])
 
 
@@ -96,7 +102,8 @@ def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = N
 
 def _matched(train: Split, test: Split) -> list[Split]:
     """Give the held-out examples the order and the names of the training examples."""
-    names, heading = keys_of(train.names), train.heading
+    names = keys_of(train.names)
+    heading = train.heading
     if heading and not are_matched(names, keys_of(test.names)):
         note = "the file of testPath has other column names, and is matched by position"
         heading = replace(heading, notes=(note, *heading.notes))

@@ -54,7 +54,9 @@ def local_copy(location: str) -> str:
             _mirror_catalog(location)
             return str(copy)
     except ObjectError as error:
-        raise (StoreUnreachableError if error.failure is Failure.UNREACHABLE else DataError)(str(error)) from None
+        if error.failure is Failure.UNREACHABLE:
+            raise StoreUnreachableError(str(error)) from None
+        raise DataError(str(error)) from None
     except OSError as error:
         remedy = "set TMPDIR to a folder with room for it"
         raise DataError(f"{location}: cannot be copied: {error.strerror or error}; {remedy}") from None
@@ -97,7 +99,8 @@ def _mirror(remote: Remote) -> Path:
     listed = remote.files()
     bucket = _scratch().path / remote.scheme / remote.bucket
     DOWNLOAD_ORIGINS[str(bucket)] = f"{remote.scheme}://{remote.bucket}"
-    root, files = bucket / remote.key, {bucket / item["path"]: item for item in listed}
+    root = bucket / remote.key
+    files = {bucket / item["path"]: item for item in listed}
     if any(".." in file.parts or not file.is_relative_to(root) for file in files):
         raise DataError(f"{remote.url}: the name of an object leads out of the folder; rename it")
     for gone in [file for file in _versions if file not in files and file.is_relative_to(root)]:

@@ -36,7 +36,8 @@ def mnist(config: DataConfig, *_: object) -> Source:
     read_labels = cache(lambda part: read_idx(labels[part], dimensions=1))
 
     def read(part: str) -> Split:
-        x, y = read_idx(images[part], dimensions=3), read_labels(part)
+        x = read_idx(images[part], dimensions=3)
+        y = read_labels(part)
         if len(x) != len(y) or x.size == 0:
             raise DataError(f"{images[part]}: has images of shape {x.shape}, and {labels[part]} has {len(y)} labels")
         return Split(x=x.reshape(len(x), -1), y=y.astype(np.int64), image=(*x.shape[1:], 1))

@@ -85,7 +85,8 @@ def _load(path: Path, name: str) -> Array:
 
 def _users(path: Path, name: str, examples: int) -> Array:
     """Return a hash of each id, which does not depend on the array's type."""
-    ids, what = read_array(path, name, allows_text=True), f"{path}: array {name}"
+    ids = read_array(path, name, allows_text=True)
+    what = f"{path}: array {name}"
     if ids.shape not in ((examples,), (examples, 1)):
         raise DataError(f"{what} has shape {ids.shape}, expected one id for each of the {examples} examples")
     values, places = np.unique(ids.ravel(), return_inverse=True)
@@ -97,7 +98,9 @@ def _users(path: Path, name: str, examples: int) -> Array:
 
 def _id_text(value: float | str | bytes) -> str:
     if isinstance(value, float):
-        return str(int(value)) if value.is_integer() else str(value) if np.isfinite(value) else ""
+        if not np.isfinite(value):
+            return ""
+        return str(int(value)) if value.is_integer() else str(value)
     return (value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)).strip()
 
 

@@ -29,43 +29,54 @@ class StrictTerms(Message):
     withheld: frozenset[str] = frozenset()
     """Keys of the columns in the policy's ``ignore``."""
     ignored_by_job: frozenset[str] = frozenset()
+    """Keys of the columns in the job's ``ignore``."""
     offered: Mapping[str, ColumnTerms] | None = None
-    """The columns in its ``offer``, by key."""
+    """The columns in the policy's ``offer``, by key; ``None`` if it offers all that it does not withhold."""
     trainers: tuple[str, ...] = ()
+    """The models and trainers that the policy allows."""
     allows_site_estimates: bool = True
+    """True if an estimate from this site's rows alone may leave it."""
 
     def shows(self, key: str) -> bool:
         """Return whether jobs may see a column."""
-        return key not in self.withheld and (self.offered is None or key in self.offered)
+        if key in self.withheld:
+            return False
+        return self.offered is None or key in self.offered
 
     @property
     def categorical(self) -> frozenset[str]:
         """Keys of the columns that are offered as categories."""
-        return frozenset(key for key, terms in (self.offered or {}).items() if terms.kind is Kind.CATEGORY)
+        if self.offered is None:
+            return frozenset()
+        return frozenset(key for key, terms in self.offered.items() if terms.kind is Kind.CATEGORY)
 
     def limited(self, wanted: Wanted) -> Wanted:
-        """Return hints with which only the offered columns exist."""
+        """Restrict the reader's options, so that only the offered columns exist for the job."""
         if self.offered is None:
             return wanted
-        keys = frozenset(self.offered)
+        offered_keys = frozenset(self.offered)
+        header_names = {key for key in offered_keys if not key.isdecimal()}  # a number is a column's position
+        readable = offered_keys if wanted.only is None else wanted.only & offered_keys
+        # Ignoring a column that `recode` renames is an error, which would confirm a guess at its name in the file.
+        ignorable = offered_keys | self.withheld
         return replace(
             wanted,
-            expected=wanted.expected | {key for key in keys if not key.isdecimal()},
-            ignored=wanted.ignored & (keys | self.withheld),  # else a guess at a rule's source would be an error
-            only=keys if wanted.only is None else wanted.only & keys,
+            expected=wanted.expected | header_names,
+            ignored=wanted.ignored & ignorable,
+            only=readable,
             categorical=wanted.categorical | (self.categorical - wanted.numeric),
-            groups=wanted.groups & keys,
+            groups=wanted.groups & offered_keys,
             offered=self.offered,
         )
 
 
 class Offer(Message):
-    """Tells the site's settings from the job's, which may be guesses about the rows."""
+    """A site's terms for one job. Readers trust the site's parameters, but not the job's."""
 
     own: frozenset[str]
-    """Parameters that the policy sets."""
+    """Names of the ``data.parameters`` that the policy sets."""
     chosen: frozenset[str]
-    """Parameters that only the job sets."""
+    """Names of the ``data.parameters`` that only the job sets."""
     columns: frozenset[str]
     """Keys of the columns that the policy names. Jobs may use them, whatever they look like."""
     label_place: int | None
@@ -73,21 +84,27 @@ class Offer(Message):
     min_cell: int
     """Fewest patients in a class or category."""
     has_custom_trainer: bool
+    """True if the job runs a user's trainer, and not a built-in model."""
     strict: StrictTerms | None = None
 
     def limited(self, wanted: Wanted) -> Wanted:
-        """Return hints with which a job can neither make a row the header, nor use a column that identifies rows."""
+        """Restrict the reader's options, so that a job can neither make a row the header, nor use an identifier."""
+        released: set[str | int] = set(self.columns)
+        if self.label_place is not None:
+            released.add(self.label_place)
         wanted = replace(
             wanted,
-            expected=wanted.expected & self.columns,
-            released=frozenset({*self.columns, *(() if self.label_place is None else [self.label_place])}),
+            expected=wanted.expected & self.columns,  # only the site's names help to find the header
+            released=frozenset(released),
             trusts_names="columns" not in self.chosen,
         )
-        return self.strict.limited(wanted) if self.strict else wanted
+        if self.strict is None:
+            return wanted
+        return self.strict.limited(wanted)
 
 
 class OfferedData(DataConfig):
-    """A member's file with its terms, which so reach every reader. A server cannot send this field."""
+    """The configuration of a site's file, with the site's terms. A server cannot send the field `offer`."""
 
     offer: Offer = Field(exclude=True)
 
@@ -99,5 +116,5 @@ def offer_of(data: DataConfig) -> Offer | None:
 
 def small_groups_rule(keys: Iterable[str], cell: int, unit: str) -> str:
     """Return the reason to refuse columns with small groups. It names no value."""
-    found = f"fewer than {cell} {unit} have some value of {shortened(sorted(keys), 5)}"
-    return f"statistics.allowSmallGroups: {found}, and the job could show these {unit}"
+    problem = f"fewer than {cell} {unit} have some value of {shortened(sorted(keys), 5)}"
+    return f"statistics.allowSmallGroups: {problem}, and the job could show these {unit}"

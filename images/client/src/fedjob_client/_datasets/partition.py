@@ -169,7 +169,9 @@ def _filled(owner: Array, count: int) -> Array:
     sizes = np.bincount(owner, minlength=count)
     if sizes.all():
         return owner
-    filled, rows, ends = owner.copy(), np.argsort(owner, kind="stable"), np.cumsum(sizes)
+    filled = owner.copy()
+    rows = np.argsort(owner, kind="stable")
+    ends = np.cumsum(sizes)
     donors = sorted((-size, part) for part, size in enumerate(sizes.tolist()) if size)
     for part in np.flatnonzero(sizes == 0):
         negated_size, largest = donors[0]
@@ -238,7 +240,8 @@ def _with_their_users(train: Array, held_out: Array, config: PartitionConfig) ->
     """Return the part of each held-out example. Users without training examples go first to the parts with fewest."""
     known = np.unique(train)
     ids, places, sizes = np.unique(held_out, return_inverse=True, return_counts=True)
-    is_known, owner = np.isin(ids, known), np.empty(len(ids), np.int64)
+    is_known = np.isin(ids, known)
+    owner = np.empty(len(ids), np.int64)
     owner[is_known] = _user_owners(len(known), config)[np.searchsorted(known, ids[is_known])]
     by_need = np.argsort(np.bincount(owner[is_known], sizes[is_known], config.count), kind="stable")
     owner[~is_known] = np.resize(by_need, np.count_nonzero(~is_known))

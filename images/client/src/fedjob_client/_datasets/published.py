@@ -180,14 +180,14 @@ def _download(url: str, part: Path, file: File) -> None:
 def main() -> None:
     """Download a data set, and print the folder or the error."""
     name, *options = sys.argv[1:]
-    given = dict(option.split("=", 1) for option in options)
-    folder = Path(given.get("--dir") or default_folder(name))
-    if "--quiet" in given and is_complete(name, folder):
+    flags = dict(option.split("=", 1) for option in options)
+    folder = Path(flags.get("--dir") or default_folder(name))
+    if "--quiet" in flags and is_complete(name, folder):
         sys.stdout.write(str(folder))
         return
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        files = fetch(name, folder, base=given.get("--from"))
+        files = fetch(name, folder, base=flags.get("--from"))
     except (DataError, OSError) as error:
         sys.stdout.write(str(error))
         sys.exit(1)

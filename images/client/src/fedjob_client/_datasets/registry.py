@@ -87,7 +87,8 @@ def _shared_part(source: Source, config: DataConfig, results: Results) -> Datase
 
 
 def _training_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
-    whole, scheme = results.once("train", source.train), config.partition
+    whole = results.once("train", source.train)
+    scheme = config.partition
     rows = results.once("train rows", lambda: limited(len(whole), config.max_train_samples))
     if scheme is None:
         return whole, rows
@@ -97,12 +98,13 @@ def _training_rows(source: Source, config: DataConfig, results: Results) -> tupl
             return Parts(_patient_owners(source, config, results)[0], scheme.count)
         return Parts(owners(whole.y[rows], scheme, whole.users_of(rows)), scheme.count)
 
-    own = results.once("train parts", divide).of(scheme)
-    return whole, own if isinstance(rows, slice) else rows[own]
+    client_rows = results.once("train parts", divide).of(scheme)
+    return whole, client_rows if isinstance(rows, slice) else rows[client_rows]
 
 
 def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
-    whole, scheme = results.once("test", source.test), config.partition
+    whole = results.once("test", source.test)
+    scheme = config.partition
     rows = results.once("test rows", lambda: limited(len(whole), config.max_test_samples))
     if scheme is None:
         return whole, rows
@@ -115,8 +117,8 @@ def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tupl
         users = train.users_of(kept), whole.users_of(rows)
         return Parts(held_out_owners(train.y[kept], whole.y[rows], scheme, users), scheme.count)
 
-    own = results.once("test parts", divide).of(scheme)
-    return whole, own if isinstance(rows, slice) else rows[own]
+    client_rows = results.once("test parts", divide).of(scheme)
+    return whole, client_rows if isinstance(rows, slice) else rows[client_rows]
 
 
 def _patient_owners(source: Source, config: DataConfig, results: Results) -> tuple[Array, Array]:
@@ -154,7 +156,8 @@ def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
 def _source(config: DataConfig, seed: int, index: int) -> Source:
     if config.name not in DATA_SETS:
         raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
-    kind, config = DATA_SETS[config.name], local_data(config)
+    kind = DATA_SETS[config.name]
+    config = local_data(config)
     parameters = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
     source: Source = implementation(config.name)(config, parameters, seed, index)
     return source

@@ -40,7 +40,8 @@ class SharedData:
         """Return the results for a data set, which are the same for all parts of its partition."""
         scheme = config.partition and {**vars(config.partition), "index": None}
         key = repr({**vars(config), "partition": scheme})
-        results = self._data_sets[key] = self._data_sets.pop(key, Results())
+        results = self._data_sets.pop(key, Results())
+        self._data_sets[key] = results  # the one that was used last is at the end
         if len(self._data_sets) > MAX_DATA_SETS:
             del self._data_sets[next(iter(self._data_sets))]
         return results

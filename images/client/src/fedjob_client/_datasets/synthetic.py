@@ -103,10 +103,10 @@ def _source(
 ) -> Source:
     if max(settings.num_samples, settings.num_test_samples) * settings.features > MAX_ELEMENTS:
         raise DataError(f"data.parameters: numSamples * features is more than {MAX_ELEMENTS}")
-    own = () if config.partition is not None else (index,)
+    client_key = () if config.partition is not None else (index,)
     return Source(
-        train=lambda: make(settings.num_samples, random_generator(seed, TRAIN_STREAM, *own)),
+        train=lambda: make(settings.num_samples, random_generator(seed, TRAIN_STREAM, *client_key)),
         test=lambda: make(settings.num_test_samples, random_generator(seed, TEST_STREAM)),
         count_classes=lambda: num_classes,
-        depends_on_index=bool(own),
+        depends_on_index=bool(client_key),
     )

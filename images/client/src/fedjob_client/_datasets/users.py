@@ -37,10 +37,12 @@ def held_out_of_each(users: Array, share: float, units: Array | None = None) -> 
         units = np.empty(len(users), np.uint64)
         units[np.argsort(users, kind="stable")] = random_generator(SPLIT_SEED).permutation(len(users))
     order = np.lexsort((units, users))
-    users, units = users[order], units[order]
+    users = users[order]
+    units = units[order]
     is_new_user = np.append(True, users[1:] != users[:-1])
     is_new_unit = is_new_user | np.append(True, units[1:] != units[:-1])
-    user, unit = np.cumsum(is_new_user) - 1, np.cumsum(is_new_unit) - 1
+    user = np.cumsum(is_new_user) - 1
+    unit = np.cumsum(is_new_unit) - 1
     sizes = np.bincount(user[is_new_unit])
     held = np.minimum(np.maximum(np.floor(sizes * share + 0.5), 1), sizes - 1)
     is_held_out = np.empty(len(users), bool)

@@ -62,9 +62,11 @@ def group_owners(train: tuple[Array, Array], test: tuple[Array, Array], scheme: 
 
     A group counts as one example, with the label of its first.
     """
-    (labels, place), (held_labels, held_place) = _by_group(*train), _by_group(*test)
-    for side, count in (("to train on", len(labels)), ("that are held out", len(held_labels) or scheme.count)):
-        if count < scheme.count and count < len(place if side == "to train on" else held_place):
+    labels, place = _by_group(*train)
+    held_labels, held_place = _by_group(*test)
+    sides = (("to train on", len(labels), len(place)), ("that are held out", len(held_labels), len(held_place)))
+    for side, count, examples in sides:
+        if count < scheme.count and count < examples:
             problem = f"{count} patients {side} cannot be divided among {scheme.count} clients"
             raise DataError(f"partition: {problem}; use fewer clients, or another data.parameters.heldOut")
     second = held_out_owners(labels, held_labels, scheme) if len(held_labels) else np.empty(0, np.int64)

@@ -74,7 +74,8 @@ class Cnn(Network):
     def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:
         height, width, channels = _image(example)
         first, second = self.settings.channels
-        side, hidden = self.settings.kernel_size, self.settings.hidden_size
+        side = self.settings.kernel_size
+        hidden = self.settings.hidden_size
         return layer_shapes(
             [
                 (side, side, channels, first),
@@ -96,7 +97,8 @@ class Cnn(Network):
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
-        loss, correct = 0.0, 0
+        loss = 0.0
+        correct = 0
         part = out
         for block in self._blocks(len(y)):
             sums = self._gradient(params, x[block], y[block], part, len(y))
@@ -111,11 +113,11 @@ class Cnn(Network):
 
     @override
     def scores(self, params: Params, x: Array) -> Array:
-        found = np.empty((len(x), params["b4"].size), dtype=x.dtype)
+        scores = np.empty((len(x), params["b4"].size), dtype=x.dtype)
         for block in self._blocks(len(x)):
             features, _ = self._convolved(params, x[block])
-            found[block] = self._hidden(params, features) @ params["w4"] + params["b4"]
-        return found
+            scores[block] = self._hidden(params, features) @ params["w4"] + params["b4"]
+        return scores
 
     def _blocks(self, count: int) -> Iterator[slice]:
         for begin in range(0, count, self.block_images):

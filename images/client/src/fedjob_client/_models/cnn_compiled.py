@@ -56,11 +56,12 @@ class Sizes:
         return self.height // 4, self.width // 4
 
 
-class _Batch:
+class _Activations:
     """Activations of a batch, for the backward pass."""
 
     def __init__(self, sizes: Sizes, count: int) -> None:
-        (height, width), edge = sizes.middle, sizes.edge
+        height, width = sizes.middle
+        edge = sizes.edge
         self.sizes = sizes
         self.middle = _zeros(count, height + 2 * edge, width + 2 * edge, sizes.first)
         """Padded with zeros."""
@@ -79,8 +80,12 @@ class _Workspace:
     """Temporary arrays of one thread for a chunk of images."""
 
     def __init__(self, sizes: Sizes, images: int) -> None:
-        (height, width), side, edge = sizes.middle, sizes.side, sizes.edge
-        first, second, pixels = sizes.first, sizes.second, images * sizes.height * sizes.width
+        height, width = sizes.middle
+        side = sizes.side
+        edge = sizes.edge
+        first = sizes.first
+        second = sizes.second
+        pixels = images * sizes.height * sizes.width
         self._planes = _zeros(images, sizes.channels, sizes.height + 2 * edge, sizes.width + 2 * edge)
         self.columns = np.empty((side * side * sizes.channels, pixels), dtype=np.float32)
         self.wide = np.empty((images, sizes.height, sizes.width, first), dtype=np.float32)
@@ -118,15 +123,15 @@ class CompiledCnn(Cnn):
         list(self._pool.map(function, *arguments))
 
     @override
-    def _convolved(self, params: Params, x: Array) -> tuple[Array, _Batch]:
+    def _convolved(self, params: Params, x: Array) -> tuple[Array, _Activations]:
         count, height, width, channels = x.shape
         side, _, first, second = params["w2"].shape
         sizes = Sizes(height, width, channels, side, first, second)
-        batch = _Batch(sizes, count)
+        batch = _Activations(sizes, count)
         self._run(partial(self._forward, params, x, batch), _chunks(count))
         return batch.features, batch
 
-    def _forward(self, params: Params, x: Array, batch: _Batch, chunks: list[slice]) -> None:
+    def _forward(self, params: Params, x: Array, batch: _Activations, chunks: list[slice]) -> None:
         sizes = batch.sizes
         w1 = params["w1"].reshape(-1, sizes.first)
         w2 = params["w2"].reshape(sizes.side, -1, sizes.second)
@@ -153,8 +158,9 @@ class CompiledCnn(Cnn):
         hidden += params["b3"]
         return np.maximum(hidden, 0, out=hidden)
 
-    def _through_hidden(self, params: Params, batch: _Batch, delta: Array, out: Params) -> None:
-        features, weights = batch.features, params["w3"]
+    def _through_hidden(self, params: Params, batch: _Activations, delta: Array, out: Params) -> None:
+        features = batch.features
+        weights = params["w3"]
 
         def part(rows: slice) -> None:
             np.matmul(features[:, rows].T, delta, out=out["w3"][rows])
@@ -163,36 +169,39 @@ class CompiledCnn(Cnn):
         self._run(part, _parts(len(weights), COLUMNS))
 
     @override
-    def _back(self, params: Params, x: Array, layers: _Batch, delta: Array, out: Params) -> None:
+    def _back(self, params: Params, x: Array, layers: _Activations, delta: Array, out: Params) -> None:
         self._through_hidden(params, layers, delta, out)
         # The sums of the parts are added in order.
         flipped = np.ascontiguousarray(params["w2"][::-1, ::-1].transpose(0, 1, 3, 2))
         names = ("w1", "b1", "w2", "b2")
         parts = _chunks(len(x))
-        found = [{name: np.zeros_like(out[name]) for name in names} for _ in parts]
-        self._run(partial(self._backward, x, layers, flipped), parts, found)
+        part_gradients = [{name: np.zeros_like(out[name]) for name in names} for _ in parts]
+        self._run(partial(self._backward, x, layers, flipped), parts, part_gradients)
         for name in names:
-            out[name][...] = found[0][name]
-            for own in found[1:]:
-                out[name] += own[name]
+            out[name][...] = part_gradients[0][name]
+            for gradient in part_gradients[1:]:
+                out[name] += gradient[name]
 
-    def _backward(self, x: Array, batch: _Batch, flipped: Array, chunks: list[slice], own: Params) -> None:
+    def _backward(self, x: Array, batch: _Activations, flipped: Array, chunks: list[slice], gradient: Params) -> None:
         sizes = batch.sizes
-        side, first, second = sizes.side, sizes.first, sizes.second
-        w1, w2 = own["w1"].reshape(-1, first), own["w2"].reshape(side, -1, second)
+        side = sizes.side
+        first = sizes.first
+        second = sizes.second
+        w1 = gradient["w1"].reshape(-1, first)
+        w2 = gradient["w2"].reshape(side, -1, second)
         flipped = flipped.reshape(side, -1, first)
         for chunk in chunks:
             work = self._workspace(sizes, chunk.stop - chunk.start)
             delta = batch.delta[chunk].reshape(-1, *sizes.last, second)
             argmaxes = batch.second_argmaxes[chunk]
-            kernels.unpool_second(delta, argmaxes, side, work.narrow, work.delta_rows, own["b2"])
+            kernels.unpool_second(delta, argmaxes, side, work.narrow, work.delta_rows, gradient["b2"])
             kernels.rows(batch.middle[chunk], side, work.rows)
             narrow = work.narrow.reshape(-1, second)
             np.matmul(work.shifted_rows.transpose(0, 2, 1), narrow, out=work.second_weights)
             w2 += work.second_weights
             np.matmul(work.shifted_delta_rows, flipped, out=work.delta_products)
             kernels.add_rows(work.delta_products.reshape(side, -1), work.delta_middle.reshape(-1))
-            kernels.unpool_first(work.delta_middle, batch.first_argmaxes[chunk], work.wide, own["b1"])
+            kernels.unpool_first(work.delta_middle, batch.first_argmaxes[chunk], work.wide, gradient["b1"])
             kernels.columns(work.padded(x[chunk]), side, work.columns)
             np.matmul(work.columns, work.wide.reshape(-1, first), out=work.first_weights)
             w1 += work.first_weights

@@ -35,15 +35,20 @@ class PartialLikelihood:
     """The negative logarithm of the partial likelihood at some linear predictors, and its derivatives."""
 
     def __init__(self, predictors: Array, y: Array) -> None:
-        self._time, self._has_event = np.unique(np.abs(y), return_inverse=True)[1], y > 0
+        self._time = np.unique(np.abs(y), return_inverse=True)[1]
+        self._has_event = y > 0
         shifted = np.maximum(predictors - predictors.max(), SMALLEST_EXPONENT)
         self._risks = np.exp(shifted)
-        at = self._event_times = np.sort(self._time[self._has_event])
-        self._gone = (np.arange(len(at)) - np.searchsorted(at, at)) / np.bincount(at)[at]
+        event_times = np.sort(self._time[self._has_event])
+        self._event_times = event_times
+        rank_among_ties = np.arange(len(event_times)) - np.searchsorted(event_times, event_times)
+        tie_sizes = np.bincount(event_times)[event_times]
+        self._gone = rank_among_ties / tie_sizes
         """For each event, the share of its ties that Efron takes to have happened before it."""
         self._totals = self._at_risk(self._risks)
         self.loss = float(np.log(self._totals).sum() - shifted[self._has_event].sum())
-        hazard, tied = (np.bincount(at, share / self._totals, len(y)) for share in (1.0, self._gone))
+        hazard = np.bincount(event_times, 1.0 / self._totals, len(y))
+        tied = np.bincount(event_times, self._gone / self._totals, len(y))
         self._expected = self._risks * (np.cumsum(hazard)[self._time] - self._has_event * tied[self._time])
 
     def _at_risk(self, values: Array) -> Array:

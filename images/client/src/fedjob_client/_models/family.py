@@ -76,7 +76,8 @@ class Glm(Family):
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
         losses, scores, _ = self.likelihood(x @ params["w"] + params["b"], y)
-        out["w"][...], out["b"][0] = -scores @ x / len(y), -scores.mean()
+        out["w"][...] = -scores @ x / len(y)
+        out["b"][0] = -scores.mean()
         return Sums(float(losses.sum()))
 
     @override
@@ -93,7 +94,8 @@ def family_of(model: ModelConfig) -> Family | None:
     """Create a built-in model if it is a regression; raise `SettingsError` if a parameter is wrong."""
     if not model_traits(model.name).is_regression:
         return None
-    make, kind = implementation(model.name), MODELS[model.name]
+    make = implementation(model.name)
+    kind = MODELS[model.name]
     settings = read_parameters(kind, model.parameters, where="model.parameters", error=SettingsError)
     family: Family = make(settings) if kind.model_fields else make()
     return family

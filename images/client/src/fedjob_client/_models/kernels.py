@@ -69,7 +69,9 @@ def _errors(scores: Array, tails: Array, y: Array) -> tuple[float, float, int]:
     total = 0.0
     right = 0
     for i in range(scores.size):
-        score, tail, label = scores[i], tails[i], y[i]
+        score = scores[i]
+        tail = tails[i]
+        label = y[i]
         product *= np.float64(ONE + tail)  # at most 2^512
         linear += np.float64(max(score, ZERO) - label * score)
         right += (score > ZERO) == (label > HALF)
@@ -107,10 +109,13 @@ def logistic(columns: Array, y: Array, w: Array, b: np.float32, gradient: Array)
     scores = np.empty(BLOCK, dtype=np.float32)
     tails = np.empty(BLOCK, dtype=np.float32)
     powers = np.empty(BLOCK, dtype=np.float32)
-    loss, errors, right = 0.0, 0.0, 0
+    loss = 0.0
+    errors = 0.0
+    right = 0
     for begin in range(0, y.size, BLOCK):
         size = min(BLOCK, y.size - begin)
-        block, tail = scores[:size], tails[:size]
+        block = scores[:size]
+        tail = tails[:size]
         _scores(columns, begin, w, b, block)
         _exp_of_minus_abs(block, powers[:size], tail)
         block_loss, block_errors, block_right = _errors(block, tail, y[begin : begin + size])
@@ -136,7 +141,8 @@ DEAD: Final = np.uint8(4)
 def columns(planes: Array, k: int, out: Array) -> None:
     """Patches by column: ``out[(dy, dx, channel), (image, y, x)]`` from padded planes ``(n, channels, …, …)``."""
     n, channels, padded_height, padded_width = planes.shape
-    height, width = padded_height - k + 1, padded_width - k + 1
+    height = padded_height - k + 1
+    width = padded_width - k + 1
     for dy in range(k):
         for dx in range(k):
             for channel in range(channels):
@@ -151,7 +157,8 @@ def columns(planes: Array, k: int, out: Array) -> None:
 @numba.njit(nogil=True, cache=True)
 def _pooled(first: float, second: float, third: float, fourth: float, bias: float) -> tuple[Any, Any]:
     """Return the largest of four pixels after bias and relu, and its argmax: 0 to 3, the first at ties, or `DEAD`."""
-    top, argmax = first, np.uint8(0)
+    top = first
+    argmax = np.uint8(0)
     argmax = np.uint8(1) if second > top else argmax
     top = max(top, second)
     argmax = np.uint8(2) if third > top else argmax
@@ -167,7 +174,8 @@ def pool_first(z: Array, bias: Array, r: int, out: Array, argmaxes: Array) -> No
     n, height, width, channels = argmaxes.shape
     for i in range(n):
         for y in range(height):
-            above, below = z[i, 2 * y], z[i, 2 * y + 1]
+            above = z[i, 2 * y]
+            below = z[i, 2 * y + 1]
             for x in range(width):
                 for j in range(channels):
                     out[i, y + r, x + r, j], argmaxes[i, y, x, j] = _pooled(
@@ -179,7 +187,8 @@ def pool_first(z: Array, bias: Array, r: int, out: Array, argmaxes: Array) -> No
 def rows(a: Array, k: int, out: Array) -> None:
     """``out[y, image, x, (dx, channel)]`` from padded images; its first and last r rows are zero and stay so."""
     height, n, width, length = out.shape
-    channels, r = length // k, k // 2
+    channels = length // k
+    r = k // 2
     for y in range(r, height - r):
         for i in range(n):
             for x in range(width):
@@ -204,7 +213,8 @@ def pool_second(z: Array, bias: Array, out: Array, argmaxes: Array) -> None:
     n, height, width, channels = argmaxes.shape
     for i in range(n):
         for y in range(height):
-            above, below = z[2 * y, i], z[2 * y + 1, i]
+            above = z[2 * y, i]
+            below = z[2 * y + 1, i]
             for x in range(width):
                 for j in range(channels):
                     out[i, y, x, j], argmaxes[i, y, x, j] = _pooled(
@@ -230,7 +240,8 @@ def unpool_second(delta: Array, argmaxes: Array, k: int, out: Array, out_rows: A
                     argmax = argmaxes[i, y, x, j]
                     if argmax < DEAD:
                         value = delta[i, y, x, j]
-                        row, column = 2 * y + (argmax >> 1), 2 * x + (argmax & 1)
+                        row = 2 * y + (argmax >> 1)
+                        column = 2 * x + (argmax & 1)
                         bias[j] += value
                         out[row, i, column, j] = value
                         for dx in range(max(0, column + r - width + 1), min(k, column + r + 1)):

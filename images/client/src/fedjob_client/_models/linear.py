@@ -86,8 +86,10 @@ class Gram:
         matrix[:-1, :-1] = x.T @ x
         matrix[-1, :-1] = matrix[:-1, -1] = x.sum(axis=0)
         matrix[-1, -1] = examples
-        self._matrix, self._cross = matrix / examples, np.append(y @ x, y.sum()) / examples
-        self._power, self._examples = float(y @ y) / examples, examples
+        self._matrix = matrix / examples
+        self._cross = np.append(y @ x, y.sum()) / examples
+        self._power = float(y @ y) / examples
+        self._examples = examples
 
     def __call__(self, params: Params, out: Params) -> Sums:
         """Do the same as `LinearRegression.gradient` over all examples."""

@@ -33,15 +33,17 @@ class LogisticRegression(Glm):
     @override
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
         signs = 2.0 * y - 1
-        odds, shortfall = np.exp(-np.abs(predictors)), np.maximum(-signs * predictors, 0)
+        odds = np.exp(-np.abs(predictors))
+        shortfall = np.maximum(-signs * predictors, 0)
         larger = 1 / (1 + odds)
         return np.log1p(odds) + shortfall, signs * np.maximum(odds, shortfall > 0) * larger, odds * larger * larger
 
     @override
     def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
         signs = 2.0 * y - 1
-        own, other = np.logaddexp(0, -signs * predictors), np.logaddexp(0, signs * predictors)
-        return own, signs * np.exp(-other), np.exp(-own - other)
+        loss = np.logaddexp(0, -signs * predictors)
+        opposite_loss = np.logaddexp(0, signs * predictors)
+        return loss, signs * np.exp(-opposite_loss), np.exp(-loss - opposite_loss)
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
@@ -79,7 +81,8 @@ class FusedGradient:
         """Do the same as `LogisticRegression.gradient` over all examples."""
         from fedjob_client._models import kernels  # noqa: PLC0415 - Numba takes half a second to import
 
-        examples, weights = len(self._labels), np.ascontiguousarray(params["w"])
+        examples = len(self._labels)
+        weights = np.ascontiguousarray(params["w"])
         products = np.zeros(len(weights))
         loss, errors, right = kernels.logistic(self._columns, self._labels, weights, params["b"][0], products)
         out["w"][...] = products / examples

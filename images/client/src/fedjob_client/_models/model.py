@@ -140,14 +140,18 @@ class Adam:
     def __init__(self, settings: AdamParameters, vector: Array) -> None:
         self._settings = settings
         self._steps = 0
-        self._mean, self._square = np.zeros_like(vector), np.zeros_like(vector)
+        self._mean = np.zeros_like(vector)
+        self._square = np.zeros_like(vector)
         self._scratch = np.empty_like(vector)
 
     def step(self, gradient: Array) -> Array:
         """Return the step for a gradient, without the learning rate. The caller must not change it."""
-        beta1, beta2 = self._settings.beta1, self._settings.beta2
+        beta1 = self._settings.beta1
+        beta2 = self._settings.beta2
         self._steps += 1
-        mean, square, scratch = self._mean, self._square, self._scratch
+        mean = self._mean
+        square = self._square
+        scratch = self._scratch
         np.multiply(gradient, 1 - beta1, out=scratch)
         mean *= beta1
         mean += scratch
@@ -192,7 +196,8 @@ class GradientDescent:
             Adam(settings, self._vector) if isinstance(settings, AdamParameters) else Sgd(settings, self._vector)
         )
         self._scratch = np.empty_like(self._vector)
-        self._learning_rate, self._mu = config.learning_rate, config.proximal_mu
+        self._learning_rate = config.learning_rate
+        self._mu = config.proximal_mu
         self._weight_decay = settings.weight_decay
         self._start = self._vector.copy() if self._mu else None
         self._correction: Array | None = None
@@ -202,7 +207,8 @@ class GradientDescent:
 
     def step(self) -> None:
         """Update the parameters by `gradient`."""
-        gradient, scratch = self._gradient, self._scratch
+        gradient = self._gradient
+        scratch = self._scratch
         if self._start is not None:
             np.subtract(self._vector, self._start, out=scratch)
             scratch *= self._mu
@@ -273,7 +279,9 @@ def descend(
     metrics: Metrics = {}
     left = steps_of(config, examples)
     for epoch in range(1, epochs_of(config, examples) + 1):
-        loss, correct, seen = 0.0, 0, min(examples, left * config.batch_size)
+        loss = 0.0
+        correct = 0
+        seen = min(examples, left * config.batch_size)
         for rows in islice(_batches(generator, examples, config.batch_size, to_device), left):
             left -= 1
             sums = gradient(descent.params, descent.gradient, rows)

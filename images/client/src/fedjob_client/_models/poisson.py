@@ -37,8 +37,6 @@ class PoissonRegression(Glm):
 
     @override
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
-        mean, log_ratio = (
-            self.mean(predictors),
-            np.log(np.where(y > 0, y, 1)) - np.minimum(predictors, LARGEST_PREDICTOR),
-        )
+        mean = self.mean(predictors)
+        log_ratio = np.log(np.where(y > 0, y, 1)) - np.minimum(predictors, LARGEST_PREDICTOR)
         return y * log_ratio - (y - mean), y - mean, mean

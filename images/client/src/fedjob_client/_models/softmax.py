@@ -76,10 +76,10 @@ def softmax_delta(scores: Array, y: Array) -> tuple[Array, Sums]:
     rows = np.arange(len(y))
     correct = int((scores.argmax(axis=1) == y).sum())
     scores -= scores.max(axis=1, keepdims=True)
-    own = scores[rows, y]
+    label_scores = scores[rows, y]
     np.exp(scores, out=scores)
     total = scores.sum(axis=1)
-    loss = float((np.log(total) - own).sum(dtype=np.float64))
+    loss = float((np.log(total) - label_scores).sum(dtype=np.float64))
     scores /= (total * len(y))[:, np.newaxis]
     scores[rows, y] -= np.float32(1 / len(y))
     return scores, Sums(loss, correct)

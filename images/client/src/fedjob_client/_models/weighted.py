@@ -17,15 +17,18 @@ def weighted_gradient(model: Model, x: Array, y: Array, weights: Sequence[float]
 
     def gradient(params: Params, out: Params, rows: Array | None) -> Sums:
         inputs, labels = (x, y) if rows is None else (x[rows], y[rows])
-        part, loss, correct = {name: np.empty_like(array) for name, array in out.items()}, 0.0, 0
+        part = {name: np.empty_like(array) for name, array in out.items()}
+        loss = 0.0
+        correct = 0
         for array in out.values():
             array.fill(0)
         for label in np.unique(labels):
-            own = labels == label
-            sums = model.gradient(params, inputs[own], labels[own], part)
+            in_class = labels == label
+            sums = model.gradient(params, inputs[in_class], labels[in_class], part)
             for name, array in part.items():
-                out[name] += array * (weights[label] * float(own.mean()))
-            loss, correct = loss + weights[label] * sums.loss, correct + sums.correct
+                out[name] += array * (weights[label] * float(in_class.mean()))
+            loss = loss + weights[label] * sums.loss
+            correct = correct + sums.correct
         return Sums(loss, correct)
 
     return gradient

@@ -127,7 +127,8 @@ class Dataset:
 
     def changed(self, change: Callable[[Split], Split]) -> "Dataset":
         """Return a dataset whose examples have passed through a function."""
-        train, test = self._read_train, self._read_test
+        train = self._read_train
+        test = self._read_test
         other = Dataset(train=lambda: change(train()), test=lambda: change(test()), count_classes=self._count_classes)
         other.__dict__.update(
             {name: change(self.__dict__[name]) for name in ("train", "test") if name in self.__dict__}

@@ -1,7 +1,7 @@
 """Run a Flower app. Flower is installed with the app.
 
 ``fedjob run DIR`` starts `_server_app`, in which the `ServerApp` runs from start to end. Each start of a strategy is a
-`stage`, and one job. Its messages reach the clients as `_files`; the job aggregates and commits the updates.
+`_stage`, and one job. Its messages reach the clients as `_files`; the job aggregates and commits the updates.
 
 ``fedjob init --flower DIR`` starts ``python -m fedjob_client.flower``, which writes a `_manifest`. Its clients build
 the messages themselves: ``training.parameters`` is the config record of trainings.

@@ -21,7 +21,7 @@ def main() -> None:
     parser.add_argument("run_config", nargs="*")
     parser.add_argument("--clients", type=int)
     parser.add_argument("--replace-aggregation", action="store_true")
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     if not IS_UNIX:
         sys.exit(FLOWER_NEEDS_FORK)
     output = os.dup(1)
@@ -29,12 +29,14 @@ def main() -> None:
     folder = Path.cwd()
     sys.path.insert(0, str(folder))
     try:
-        found = json.dumps(job_of(folder, given.run_config, given.clients, substitute=given.replace_aggregation))
+        job_json = json.dumps(
+            job_of(folder, arguments.run_config, arguments.clients, substitute=arguments.replace_aggregation)
+        )
     except Exception as error:  # noqa: BLE001 - an app may raise anything
         sys.stdout.flush()  # the error has to be the last line
         sys.exit(explained(error))
     with os.fdopen(output, "w") as answer:
-        answer.write(found)
+        answer.write(job_json)
 
 
 if __name__ == "__main__":

@@ -46,7 +46,8 @@ def describe_arrays(content: RecordDict) -> None:
     for item in arrays_in(content).values():
         if item.data and not item.dtype:
             array = item.numpy()
-            item.dtype, item.shape = str(array.dtype), array.shape
+            item.dtype = str(array.dtype)
+            item.shape = array.shape
 
 
 def record_of(params: Params) -> ArrayRecord:
@@ -76,9 +77,9 @@ def places(record: Mapping[str, Any], model: Params) -> dict[str, str]:
         TrainerError: The model has no place for one.
     """
     shapes = {name: (*item.shape, *([2] if "complex" in item.dtype else [])) for name, item in record.items()}
-    found = {name: _stored_name(name) for name in record}
-    if all(place in model and model[place].shape == shapes[name] for name, place in found.items()):
-        return found
+    model_names = {name: _stored_name(name) for name in record}
+    if all(place in model and model[place].shape == shapes[name] for name, place in model_names.items()):
+        return model_names
     remaining = iter(model)
     for name, shape in shapes.items():
         place = next((place for place in remaining if model[place].shape == shape), None)
@@ -87,8 +88,8 @@ def places(record: Mapping[str, Any], model: Params) -> dict[str, str]:
                 f"the initial model has no place for the array {name!r} of shape {shape}; start the strategy with "
                 "all arrays that clients return, in their order and shapes"
             )
-        found[name] = place
-    return found
+        model_names[name] = place
+    return model_names
 
 
 def filled(layout: Mapping[str, Any], model: Params) -> ArrayRecord:

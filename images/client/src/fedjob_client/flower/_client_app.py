@@ -51,7 +51,8 @@ class App:
 
     def __init__(self, context: ClientContext) -> None:
         seed_training(context.seed)
-        self.__seed, self.__index = context.seed, context.index
+        self.__seed = context.seed
+        self.__index = context.index
         self.__parameters: Mapping[str, Any] = context.model.parameters
         self.__weight_key: str = self.__parameters.get("weightKey", EXAMPLES[0])
         self.__run_config: dict[str, Any] = self.__parameters.get("config", {})
@@ -68,12 +69,13 @@ class App:
         if torch := sys.modules.get("torch"):
             torch.set_num_threads(context.threads)
         self.__clients = context.data.partition.count if context.data.partition else 1
-        self.__node = {"partition-id": self.__index, "num-partitions": self.__clients} | {
-            name: value.replace("{partition-id}", str(self.__index)).replace("{node-id}", str(self.__index + 1))
-            if isinstance(value, str)
-            else value
-            for name, value in context.data.parameters.items()
-        }
+        self.__node: dict[str, Any] = {"partition-id": self.__index, "num-partitions": self.__clients}
+        for name, value in context.data.parameters.items():
+            if isinstance(value, str):
+                with_partition = value.replace("{partition-id}", str(self.__index))
+                self.__node[name] = with_partition.replace("{node-id}", str(self.__index + 1))
+            else:
+                self.__node[name] = value
         self.num_test_examples: int | None = None
         self.__evaluate_fn = None
         if context.role is Role.EVALUATOR:

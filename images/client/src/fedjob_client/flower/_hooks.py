@@ -47,7 +47,10 @@ class Hooks:
     """The wrappers for one stage. With ``substitute``, the strategy does not aggregate updates at all."""
 
     def __init__(self, strategy: Any, rounds: Rounds, *, seed: int, is_own: bool, substitute: bool) -> None:
-        self._strategy, self._rounds, self._seed, self._substitute = strategy, rounds, seed, substitute
+        self._strategy = strategy
+        self._rounds = rounds
+        self._seed = seed
+        self._substitute = substitute
         self._is_own = is_own
         self._is_legacy = not isinstance(strategy, Strategy)
         self._is_in_flower = False
@@ -59,14 +62,14 @@ class Hooks:
         """Wrap the methods while the block runs."""
         train = "fit" if self._is_legacy else "train"
         aggregate = f"aggregate_{train}"
-        own = {f"configure_{train}": self._configure, aggregate: self._aggregate, "aggregate_evaluate": self._combine}
+        hooks = {f"configure_{train}": self._configure, aggregate: self._aggregate, "aggregate_evaluate": self._combine}
         if self._is_legacy:
-            own["evaluate"] = self.evaluate
+            hooks["evaluate"] = self.evaluate
         with ExitStack() as patches:
             for kind in set(family(LegacyStrategy if self._is_legacy else Strategy)):
                 if is_flowers(kind) and aggregate in vars(kind):
                     patches.enter_context(_wrapped(kind, aggregate, self._aggregate_in_flower))
-            for name, hook in own.items():
+            for name, hook in hooks.items():
                 if name in vars(self._strategy):
                     patches.enter_context(_assigned(self._strategy, name, hook))
                 else:
@@ -115,13 +118,15 @@ class Hooks:
         return arrays, metrics
 
     def _aggregate(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
-        rounds, function = self._rounds, train_metric_function(self._strategy)
+        rounds = self._rounds
+        function = train_metric_function(self._strategy)
         contents = [reply for reply in rounds.record.get("train", {}).values() if not isinstance(reply, str)]
         if not contents:
             return method(*args, **named)
         if self._substitute:
             replies = args[2] if len(args) > 2 else named.get("replies", named.get("results"))
-            layout, metrics = _as_means(arrays_in(contents[0])), self._train_metrics(function, replies)
+            layout = _as_means(arrays_in(contents[0]))
+            metrics = self._train_metrics(function, replies)
         else:
             arrays, metrics = method(*args, **named)
             if not arrays and not self._is_own:
@@ -153,12 +158,13 @@ class Hooks:
         """Return how the strategy's model differs from the committed one, if it does."""
         if not arrays:
             return "it returned no model"
-        record, rounds = self._record(arrays), self._rounds
+        record = self._record(arrays)
+        rounds = self._rounds
         try:
-            found = places(record, rounds.model)
+            model_names = places(record, rounds.model)
         except TrainerError:
             return "it returned other arrays"
-        for name, place in found.items():
+        for name, place in model_names.items():
             if self._is_legacy and np.dtype(record[name].dtype).kind in "biu":
                 continue  # its mean in place rounds the weights to integers, too
             base = rounds.base[place] if rounds.strategy in WITH_STATE else None
@@ -180,8 +186,8 @@ class Hooks:
 
     def _means(self) -> Metrics:
         replies = self._rounds.record.get("evaluate", {}).values()
-        found = [measured(reply, self._rounds.weight_key) for reply in replies if not isinstance(reply, str)]
-        weighted = [(weight, metrics) for weight, metrics in found if weight]
+        measurements = [measured(reply, self._rounds.weight_key) for reply in replies if not isinstance(reply, str)]
+        weighted = [(weight, metrics) for weight, metrics in measurements if weight]
         return {
             name: sum(weight * each[name] for weight, each in weighted if name in each)
             / sum(weight for weight, each in weighted if name in each)

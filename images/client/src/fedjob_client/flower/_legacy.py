@@ -41,8 +41,8 @@ def messages_of(kind: str, instructions: Sequence[tuple[Any, Any]], number: int)
     """Return the messages for the result of ``configure_fit`` or ``configure_evaluate``."""
     convert = CONVERSIONS.fitins_to_recorddict if kind == "train" else CONVERSIONS.evaluateins_to_recorddict
     return [
-        Message(convert(given, keep_input=True), proxy.node_id, kind, group_id=str(number))
-        for proxy, given in instructions
+        Message(convert(instruction, keep_input=True), proxy.node_id, kind, group_id=str(number))
+        for proxy, instruction in instructions
     ]
 
 

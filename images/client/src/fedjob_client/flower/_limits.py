@@ -48,20 +48,20 @@ def later_stages() -> Iterator[str]:
             yield f"several stages ({caller.function} uses the grid again after line {caller.lineno})"
 
 
-def _later(node: ast.AST, line: int, found: list[ast.AST]) -> list[ast.AST]:
+def _later(node: ast.AST, line: int, following: list[ast.AST]) -> list[ast.AST]:
     """Return the statements of a function that can run after a line."""
     if isinstance(node, ast.FunctionDef | ast.Return):
-        found = []
+        following = []
     elif isinstance(node, ast.For | ast.While):
-        found = [*found, node]
+        following = [*following, node]
     for name in ("body", "orelse", "finalbody"):
         block = getattr(node, name, [])
         for position, statement in enumerate(block):
             if statement.lineno <= line <= statement.end_lineno:
                 rest = block[position + 1 :]
                 returns = any(isinstance(each, ast.Return) for each in rest)
-                return _later(statement, line, rest if returns else [*found, *rest])
-    return found
+                return _later(statement, line, rest if returns else [*following, *rest])
+    return following
 
 
 def value_limits(found: Start, settings: Sequence[Mapping[str, Any]]) -> Iterator[str]:

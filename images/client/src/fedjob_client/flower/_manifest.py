@@ -43,19 +43,19 @@ def job_of(
     project = read_project(folder, run_config)
     clients = clients or project.supernodes or SUPERNODES
     limits: list[str] = []
-    found = start(project.apps["serverapp"], project.config, clients, lambda: limits.extend(later_stages()))
-    translation = translate(found, clients, substitute=substitute, initial=lambda: _from_client(project, clients))
-    limits += metric_limits(found.strategy)
+    started = start(project.apps["serverapp"], project.config, clients, lambda: limits.extend(later_stages()))
+    translation = translate(started, clients, substitute=substitute, initial=lambda: _from_client(project, clients))
+    limits += metric_limits(started.strategy)
     settings: dict[str, list[dict[str, Any]]] = {"train": [], "evaluate": []}
     counts: dict[str, list[int]] = {"train": [], "evaluate": []}
-    for number, kind, messages in _sent(found, Nodes(clients)):
-        limits += message_limits(found, number, kind, messages, clients)
+    for number, kind, messages in _sent(started, Nodes(clients)):
+        limits += message_limits(started, number, kind, messages, clients)
         settings[kind].append(settings_of(messages[0]) if messages else {})
         counts[kind].append(len(messages))
     if not any(counts["train"][:1]):
         raise TrainerError("the strategy trains no client in round 1, so the app has no manifest; use fedjob run DIR")
-    limits = list(dict.fromkeys([*limits, *schedule_limits(settings["train"], counts["train"], found.rounds)]))
-    if values := list(value_limits(found, [*settings["train"], *settings["evaluate"]])):
+    limits = list(dict.fromkeys([*limits, *schedule_limits(settings["train"], counts["train"], started.rounds)]))
+    if values := list(value_limits(started, [*settings["train"], *settings["evaluate"]])):
         raise TrainerError(f"a manifest cannot have {'; '.join(values)}; run the folder of the app with fedjob run")
     if limits and not substitute:
         raise TrainerError(
@@ -63,11 +63,11 @@ def job_of(
             "with fedjob run, or do without this with --replace-aggregation"
         )
     records = [
-        getattr(found.strategy, "arrayrecord_key", "arrays"),
-        getattr(found.strategy, "configrecord_key", "config"),
+        getattr(started.strategy, "arrayrecord_key", "arrays"),
+        getattr(started.strategy, "configrecord_key", "config"),
     ]
     spec = project.spec_of(
-        found,
+        started,
         translation,
         clients,
         changes=changes_of(settings["train"]),
@@ -80,10 +80,19 @@ def job_of(
     if (trained := counts["train"][0]) < clients:  # a percentage also fits other numbers of clients
         spec["roundPolicy"] = {"clientsPerRound": f"{100 * trained // clients}%" if clients <= 100 else trained}
     evaluates = any(counts["evaluate"])
-    spec["evaluation"] = {"modes": [*(["Evaluator"] if found.evaluate_fn else []), *(["Clients"] if evaluates else [])]}
+    modes = []
+    if started.evaluate_fn:
+        modes.append("Evaluator")
+    if evaluates:
+        modes.append("Clients")
+    spec["evaluation"] = {"modes": modes}
     notes = [*translation.warnings, *(f"the job runs without {limit}" for limit in limits)]
-    if found.server and not found.evaluate_fn and not type(found.strategy).evaluate.__module__.startswith("flwr."):
-        notes.append(f"{type(found.strategy).__name__}.evaluate does not run, since the strategy has no evaluate_fn")
+    if (
+        started.server
+        and not started.evaluate_fn
+        and not type(started.strategy).evaluate.__module__.startswith("flwr.")
+    ):
+        notes.append(f"{type(started.strategy).__name__}.evaluate does not run, since the strategy has no evaluate_fn")
     if evaluates and min(counts["evaluate"]) < clients:
         notes.append(f"all {clients} clients evaluate each round, not only those that the strategy samples")
     return {"name": project.name, "spec": spec, "notes": notes}
@@ -96,22 +105,25 @@ def _from_client(project: Project, clients: int) -> ArrayRecord:
     return arrays_in(load_app(project.apps["clientapp"])(message, context).content)
 
 
-def _sent(found: Start, nodes: Nodes) -> Iterator[tuple[int, str, list[Message]]]:
+def _sent(started: Start, nodes: Nodes) -> Iterator[tuple[int, str, list[Message]]]:
     """Yield round, kind and messages of each training and evaluation, as if the model stayed the same."""
-    strategy = found.strategy
-    configs = {"train": ConfigRecord(dict(found.train_config)), "evaluate": ConfigRecord(dict(found.evaluate_config))}
-    parameters = ndarrays_to_parameters(found.arrays.to_numpy_ndarrays() if found.server and found.arrays else [])
+    strategy = started.strategy
+    configs = {
+        "train": ConfigRecord(dict(started.train_config)),
+        "evaluate": ConfigRecord(dict(started.evaluate_config)),
+    }
+    parameters = ndarrays_to_parameters(started.arrays.to_numpy_ndarrays() if started.server and started.arrays else [])
     nodes.deliver = nodes.own_messages
-    for number in range(1, min(found.rounds, MAX_ROUNDS) + 1):
+    for number in range(1, min(started.rounds, MAX_ROUNDS) + 1):
         for kind, config in configs.items():
             try:
                 with without_waiting(nodes), sampled_like_jobs(0, number):
-                    if found.server:
+                    if started.server:
                         configure = strategy.configure_fit if kind == "train" else strategy.configure_evaluate
-                        instructions = configure(number, parameters, found.server.client_manager())
+                        instructions = configure(number, parameters, started.server.client_manager())
                         messages = messages_of(kind, instructions or [], number)
                     else:
-                        messages = list(getattr(strategy, f"configure_{kind}")(number, found.arrays, config, nodes))
+                        messages = list(getattr(strategy, f"configure_{kind}")(number, started.arrays, config, nodes))
             except Refused as refusal:
                 raise TrainerError(str(refusal)) from None
             yield number, kind, messages

@@ -100,7 +100,9 @@ class Probe:
         cut = {name: np.array(array[(slice(3),) * array.ndim]) for name, array in base.model.items()}
         small = self._sized(replace(base, model=cut), base.clients)
         sizes = [real] if (real.rounds, real.clients) == (small.rounds, small.clients) else [small, real]
-        agreeing, errors, passed = set(range(len(self.candidates))), [], None
+        agreeing = set(range(len(self.candidates)))
+        errors = []
+        passed = None
         for size in sizes:
             if passed and size.clients < small.clients:
                 break

@@ -28,11 +28,11 @@ class Project:
 
     def spec(self, clients: int | None = None, **parameters: Any) -> dict[str, Any]:
         """Return the spec of a job of one round; ``parameters`` of the model are left out if they are empty."""
-        given = {name: value for name, value in parameters.items() if value}
+        filled = {name: value for name, value in parameters.items() if value}
         replicas = clients or self.supernodes or SUPERNODES
         return {
             "rounds": 1,
-            "model": {"name": "flower", "parameters": {**self.apps, "config": self.config, **given}},
+            "model": {"name": "flower", "parameters": {**self.apps, "config": self.config, **filled}},
             "data": {"name": "flower", "partition": {"scheme": "IID"}},
             "clientGroups": [{"name": "clients", "replicas": replicas, "trainer": "fedjob_client.flower:App"}],
             "evaluation": {"modes": ["Clients"]},

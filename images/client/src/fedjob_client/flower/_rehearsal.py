@@ -87,7 +87,9 @@ class Rehearsal:
     def __init__(
         self, found: Start, parts: Sequence[Any], candidates: Sequence[Mapping[str, Any]], scenario: Scenario
     ) -> None:
-        self._found, self._parts, self.scenario = found, parts, scenario
+        self._found = found
+        self._parts = parts
+        self.scenario = scenario
         self._expectations = [made_up.Expectation(spec) for spec in candidates]
         self.outcome = Outcome(agreeing=list(range(len(candidates))))
         self._model = self._trained = scenario.model
@@ -112,28 +114,33 @@ class Rehearsal:
         return self.outcome
 
     def _run_strategy(self) -> Model | None:
-        found, grid, arrays = self._found, _Grid(self), _record(self._model)
-        strategy, config = found.strategy, ConfigRecord(dict(found.train_config))
+        started = self._found
+        grid = _Grid(self)
+        arrays = _record(self._model)
+        strategy = started.strategy
+        config = ConfigRecord(dict(started.train_config))
         if self.scenario.only_configures:
             for number in range(1, self.scenario.rounds + 1):
                 self._note(number, [_settings(each) for each in strategy.configure_train(number, arrays, config, grid)])
             return None
         self._watch("aggregate_train", _arrays, MetricRecord)
-        given = {
+        arguments = {
             "grid": grid,
             "initial_arrays": arrays,
-            "num_rounds": found.rounds,
+            "num_rounds": started.rounds,
             "train_config": config,
-            "evaluate_config": ConfigRecord(dict(found.evaluate_config)),
-            "evaluate_fn": (lambda *_, **__: self.metrics(MetricRecord)) if found.evaluate_fn else None,
+            "evaluate_config": ConfigRecord(dict(started.evaluate_config)),
+            "evaluate_fn": (lambda *_, **__: self.metrics(MetricRecord)) if started.evaluate_fn else None,
         }
-        result = _start(strategy, {**given, **found.extra})
+        result = _start(strategy, {**arguments, **started.extra})
         return _arrays(result.arrays) if getattr(result, "arrays", None) else None
 
     def _run_server(self) -> Model | None:
-        strategy, manager, initial = self._found.strategy, SimpleClientManager(), _parameters(self._model)
+        strategy = self._found.strategy
+        manager = SimpleClientManager()
+        initial = _parameters(self._model)
         for node in range(1, self.scenario.clients + 1):
-            manager.register(_Proxy(self, node))
+            manager.register(_SyntheticProxy(self, node))
         if self.scenario.only_configures:
             for number in range(1, self.scenario.rounds + 1):
                 self._note(number, [each.config for _, each in strategy.configure_fit(number, initial, manager)])
@@ -179,7 +186,8 @@ class Rehearsal:
 
     def metrics(self, record: type[Any], position: int = 0, *, is_trained: bool = False) -> Any:
         """Return made-up metrics with any name."""
-        scenario, number = self.scenario, self.outcome.rounds
+        scenario = self.scenario
+        number = self.outcome.rounds
 
         def answer(name: str) -> Any:
             if is_trained:
@@ -214,7 +222,8 @@ class Rehearsal:
     def stop(self, feature: str = "") -> None:
         """End the rehearsal."""
         if not self._is_over:
-            self._is_over, self.outcome.feature = True, feature
+            self._is_over = True
+            self.outcome.feature = feature
         raise _Over
 
     def _note(self, number: int, messages: Sequence[Mapping[str, Any]]) -> None:
@@ -233,7 +242,9 @@ class Rehearsal:
         """Compare the result of the open round, if there is one."""
         if not self._updates:
             return
-        outcome, model, updates = self.outcome, self._named(model), np.array(self._updates)
+        outcome = self.outcome
+        model = self._named(model)
+        updates = np.array(self._updates)
         outcome.digests.append(_digest(model))
         differing = {
             index: self._expectations[index].differing(outcome.rounds, self._trained, updates, model)
@@ -241,7 +252,8 @@ class Rehearsal:
         }
         outcome.agreeing = [index for index, names in differing.items() if not names]
         outcome.arrays = min(differing.values(), key=len)
-        self._model, self._updates = self._model | model, []
+        self._model = self._model | model
+        self._updates = []
         if not outcome.agreeing or self.scenario.rounds <= outcome.rounds < self._found.rounds:
             self.stop()
 
@@ -276,11 +288,13 @@ class _Grid:
         return [self._replies[int(index)] for index in message_ids]
 
     def send_and_receive(self, messages: Iterable[Message], **_: Any) -> list[Message]:
-        batch, messages = object(), sorted(messages, key=lambda message: message.metadata.dst_node_id)
+        batch = object()
+        messages = sorted(messages, key=lambda message: message.metadata.dst_node_id)
         return [self._reply(message, position, batch) for position, message in enumerate(messages)]
 
     def _reply(self, message: Message, position: int, batch: object) -> Message:
-        rehearsal, kind = self._rehearsal, message.metadata.message_type.partition(".")[0]
+        rehearsal = self._rehearsal
+        kind = message.metadata.message_type.partition(".")[0]
         if kind not in ("train", "evaluate"):
             rehearsal.stop(f"sends its own messages, of type {message.metadata.message_type}")
         metrics = partial(rehearsal.metrics, position=position, is_trained=kind == "train")
@@ -298,11 +312,13 @@ class _Grid:
         return Message(made_up.answering(RecordDict, records, guess), reply_to=message)
 
 
-class _Proxy:
+class _SyntheticProxy:
     """A made-up client of a legacy server."""
 
     def __init__(self, rehearsal: Rehearsal, node: int) -> None:
-        self._rehearsal, self.node_id, self.cid = rehearsal, node, str(node)
+        self._rehearsal = rehearsal
+        self.node_id = node
+        self.cid = str(node)
         self.properties: dict[str, Any] = {}
 
     def fit(self, ins: Any, timeout: object = None, group_id: object = None) -> Any:  # noqa: ARG002 - Flower's names
@@ -311,7 +327,8 @@ class _Proxy:
         return common.FitRes(OK, _parameters(model), made_up.examples(position), metrics)
 
     def evaluate(self, *_: Any, **__: Any) -> Any:
-        rehearsal, at = self._rehearsal, self.node_id - 1
+        rehearsal = self._rehearsal
+        at = self.node_id - 1
         return common.EvaluateRes(OK, rehearsal.loss(at), made_up.examples(at), rehearsal.metrics(dict, at))
 
     def get_parameters(self, *_: Any, **__: Any) -> Any:
@@ -321,14 +338,14 @@ class _Proxy:
         self._rehearsal.stop("sends its own messages, of type get_properties")
 
 
-def _start(strategy: Any, given: Mapping[str, Any]) -> Any:
+def _start(strategy: Any, arguments: Mapping[str, Any]) -> Any:
     """Call the outermost ``start`` that takes the model and the rounds by Flower's names."""
     for method in (vars(kind)["start"] for kind in type(strategy).__mro__ if "start" in vars(kind)):
         accepted = signature(method).parameters
         if any(parameter.kind is parameter.VAR_KEYWORD for parameter in accepted.values()):
-            return method(strategy, **given)
+            return method(strategy, **arguments)
         if {"initial_arrays", "num_rounds"} <= accepted.keys():
-            return method(strategy, **{name: value for name, value in given.items() if name in accepted})
+            return method(strategy, **{name: value for name, value in arguments.items() if name in accepted})
     raise TypeError("start does not take initial_arrays and num_rounds")
 
 

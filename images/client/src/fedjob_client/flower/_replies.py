@@ -24,14 +24,14 @@ WEIGHT_SCALE: Final = 10**9
 
 def numbers(record: Mapping[str, Any]) -> Metrics:
     """Return the numbers in a record; those of a list are named ``name.0``, ``name.1`` and so on."""
-    found: Metrics = {}
-    for name, given in record.items():
-        value = given.tolist() if hasattr(given, "tolist") else given
+    metrics: Metrics = {}
+    for name, entry in record.items():
+        value = entry.tolist() if hasattr(entry, "tolist") else entry
         parts = (
             {f"{name}.{index}": part for index, part in enumerate(value)} if isinstance(value, list) else {name: value}
         )
-        found |= {str(key): float(part) for key, part in parts.items() if isinstance(part, Real)}
-    return found
+        metrics |= {str(key): float(part) for key, part in parts.items() if isinstance(part, Real)}
+    return metrics
 
 
 def measured(content: RecordDict, key: str) -> tuple[float | None, Metrics]:
@@ -41,9 +41,9 @@ def measured(content: RecordDict, key: str) -> tuple[float | None, Metrics]:
         if not isinstance(record, ArrayRecord) and not name.endswith(".status"):
             values |= record
     weight = next((values.pop(name) for name in (EXAMPLES if key in EXAMPLES else [key]) if name in values), None)
-    own = [record for name, record in content.metric_records.items() if name.endswith("res.num_examples")]
-    if own and key in EXAMPLES:  # the metrics of a NumPyClient may use the name, too
-        weight = own[0]["num_examples"]
+    legacy_counts = [record for name, record in content.metric_records.items() if name.endswith("res.num_examples")]
+    if legacy_counts and key in EXAMPLES:  # the metrics of a NumPyClient may use the name, too
+        weight = legacy_counts[0]["num_examples"]
     return weight if isinstance(weight, int | float) else None, numbers(values)
 
 

@@ -63,8 +63,13 @@ class Rounds:
         *,
         keeps_models: bool,
     ) -> None:
-        self._ask, self._begin, self._files, self._nodes, self._keeps_models = ask, begin, files, nodes, keeps_models
-        self._limit, self._parameters = spec["rounds"], spec["model"]["parameters"]
+        self._ask = ask
+        self._begin = begin
+        self._files = files
+        self._nodes = nodes
+        self._keeps_models = keeps_models
+        self._limit = spec["rounds"]
+        self._parameters = spec["model"]["parameters"]
         self.strategy: str = spec["strategy"]["name"]
         self.weight_key: str = self._parameters.get("weightKey", EXAMPLES[0])
         self.number = 0
@@ -112,7 +117,9 @@ class Rounds:
             self._nodes.refuse(f"the strategy trains no client in round {self.number + 1}; use FedAvg for such rounds")
         self._begin()
         self.number += 1
-        self._is_open, self._has_evaluated, self.metrics = True, False, {}
+        self._is_open = True
+        self._has_evaluated = False
+        self.metrics = {}
         self.base = self.model or model_of(load(self._files.initial, "arrays"))
         self.is_replay = self._files.record(self.number).exists()
         if self.is_replay:
@@ -180,7 +187,8 @@ class Rounds:
             return
         weights = [measured(reply, self.weight_key)[0] or 0 for reply in replies]
         used = [whole_weight(weight, self.weight_key) for weight in weights]
-        total, total_used = sum(weights) or 1, sum(used) or 1
+        total = sum(weights) or 1
+        total_used = sum(used) or 1
         if not all(math.isclose(a / total, b / total_used, abs_tol=1e-6) for a, b in zip(weights, used, strict=True)):
             self._nodes.refuse(
                 f"round {self.number}: the weights {weights[:5]} ({self.weight_key}) cannot be summed exactly; send "

@@ -117,7 +117,8 @@ def _detach(kept: int) -> None:
 
 def _mute(holders: Iterable[object]) -> None:
     """Replace trackers and HTTP clients in the holders, their modules, and the modules of the current folder."""
-    holders, folder = list(holders), f"{Path.cwd()}{os.sep}"
+    holders = list(holders)
+    folder = f"{Path.cwd()}{os.sep}"
     homes = {kind.__module__ for holder in holders for kind in type(holder).__mro__}
     for name, module in list(sys.modules.items()):
         file = str(getattr(module, "__dict__", {}).get("__file__"))

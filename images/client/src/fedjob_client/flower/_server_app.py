@@ -36,24 +36,24 @@ from fedjob_protocol._runtime.lifeline import take_stdin
 def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
     """Run the app from start to end."""
     project = read_project(Path.cwd(), run_config)
-    given = ask("project", name=project.name, spec=project.spec(), names_clients=project.supernodes is not None)
+    settings = ask("project", name=project.name, spec=project.spec(), names_clients=project.supernodes is not None)
     send_in_batches()
     # The same steps as in the client that creates the initial model of a manifest, for the same model.
-    for library in given["libraries"]:
+    for library in settings["libraries"]:
         with suppress(ImportError):
             import_module(library)
-    seed_everything(given["seed"])
+    seed_everything(settings["seed"])
     for app in ("clientapp", "serverapp"):
         load_app(project.apps[app])
-    seed_everything(given["init_seed"])
+    seed_everything(settings["init_seed"])
     stages = Stages(
         project=project,
-        nodes=Nodes(given["clients"]),
+        nodes=Nodes(settings["clients"]),
         ask=ask,
-        folder=Path(given["folder"]),
-        seed=given["seed"],
-        rounds=given["rounds"],
-        substitute=given["substitute"],
+        folder=Path(settings["folder"]),
+        seed=settings["seed"],
+        rounds=settings["rounds"],
+        substitute=settings["substitute"],
     )
     try:
         run_server(project.apps["serverapp"], project.config, stages.nodes, stages.run)
@@ -83,7 +83,8 @@ def main() -> None:
     """Run the app, and report how it ended."""
     _end_with_parent()
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    connection, run_config = Connection(int(sys.argv[1])), sys.argv[2:]
+    connection = Connection(int(sys.argv[1]))
+    run_config = sys.argv[2:]
     del sys.argv[1:]  # the app may parse them
     os.set_inheritable(connection.fileno(), False)
     os.register_at_fork(after_in_child=connection.close)

@@ -33,5 +33,6 @@ def settings_in(number: int, first: Mapping[str, Any], changes: Mapping[str, Map
     """Return the settings of a round."""
     settings = dict(first)
     for since in sorted(changes, key=int):
-        settings |= changes[since] if int(since) <= number else {}
+        if int(since) <= number:
+            settings |= changes[since]
     return settings

@@ -54,7 +54,8 @@ class Stages:
         translation = self._translated(found)
         self._strategies.append(found.strategy)
         number = len(self._strategies)
-        files, spec = StageFiles(self.folder, number), self._spec(found, translation, number)
+        files = StageFiles(self.folder, number)
+        spec = self._spec(found, translation, number)
 
         @cache
         def begin() -> None:
@@ -84,10 +85,8 @@ class Stages:
         else:
             keeps_models = bool(found.evaluate_fn) or translation.is_own
             rounds = Rounds(self.ask, begin, files, self.nodes, spec, keeps_models=keeps_models)
-            result, failures = (
-                self._train(found, loop, rounds, spec["seed"], is_own=translation.is_own),
-                rounds.failures,
-            )
+            result = self._train(found, loop, rounds, spec["seed"], is_own=translation.is_own)
+            failures = rounds.failures
         if files.path.exists():
             self.ask("finish", failures=failures)
             _store(files, result, failures)
@@ -103,44 +102,45 @@ class Stages:
             if sum(file.stat().st_size for file in files.journal.glob("*")) > MAX_KEPT_JOURNAL:
                 _settle(files)
 
-    def _translated(self, found: Start) -> Translation:
-        check_minimums(found.strategy, self.nodes)
+    def _translated(self, started: Start) -> Translation:
+        check_minimums(started.strategy, self.nodes)
         try:
-            translation = translate(found, self.nodes.count, substitute=self.substitute, live=True)
-            is_empty = found.arrays is not None and not model_of(found.arrays)
+            translation = translate(started, self.nodes.count, substitute=self.substitute, live=True)
+            is_empty = started.arrays is not None and not model_of(started.arrays)
         except TrainerError as error:
             self.nodes.refuse(str(error))
         if is_empty:
             self.nodes.refuse("the strategy starts without arrays; give it an initial model like the clients' replies")
         name = translation.strategy["name"]
-        if translation.has_state and any(found.strategy is other for other in self._strategies):
+        if translation.has_state and any(started.strategy is other for other in self._strategies):
             self.nodes.refuse(
                 f"the momentum of {name} does not last into a further stage; create a new strategy for it"
             )
         return translation
 
-    def _spec(self, found: Start, translation: Translation, number: int) -> dict[str, Any]:
-        function, count = train_metric_function(found.strategy), self.nodes.count
+    def _spec(self, started: Start, translation: Translation, number: int) -> dict[str, Any]:
+        function = train_metric_function(started.strategy)
+        count = self.nodes.count
         # Krum combines the metrics of the updates that it selects.
         reads = translation.is_own or "Krum" in translation.strategy["name"]
-        reads |= found.server is None and function is not None and not is_flowers(function)
-        deadline = math.ceil(min(found.timeout or NO_DEADLINE, NO_DEADLINE))
-        return self.project.spec_of(found, translation, count, stage=number, nodes=count, readsUpdates=reads) | {
+        reads |= started.server is None and function is not None and not is_flowers(function)
+        deadline = math.ceil(min(started.timeout or NO_DEADLINE, NO_DEADLINE))
+        return self.project.spec_of(started, translation, count, stage=number, nodes=count, readsUpdates=reads) | {
             "seed": self.seed + number - 1,
             "roundPolicy": {"deadlineSeconds": deadline, "onQuorumLoss": "Fail"},
             "evaluation": {"modes": ["Clients"], "deadlineSeconds": deadline},
         }
 
-    def _train(self, found: Start, loop: Loop, rounds: Rounds, seed: int, *, is_own: bool) -> Any:
+    def _train(self, started: Start, loop: Loop, rounds: Rounds, seed: int, *, is_own: bool) -> Any:
         substitute = self.substitute and is_own
-        hooks = Hooks(found.strategy, rounds, seed=seed, is_own=is_own, substitute=substitute)
+        hooks = Hooks(started.strategy, rounds, seed=seed, is_own=is_own, substitute=substitute)
         hooks.on_initial = lambda metrics: self.ask("initial", metrics=metrics)
-        if found.evaluate_fn:
-            found = replace(found, evaluate_fn=partial(hooks.evaluate, found.evaluate_fn))
+        if started.evaluate_fn:
+            started = replace(started, evaluate_fn=partial(hooks.evaluate, started.evaluate_fn))
         self.nodes.deliver = rounds.deliver
         try:
             with hooks.installed():
-                result = loop(found, substitute)
+                result = loop(started, substitute)
         finally:
             self.nodes.deliver = None
         if self.nodes.refusal:
@@ -149,8 +149,8 @@ class Stages:
         return result
 
 
-def _has_callbacks(found: Start) -> bool:
-    values = (found.evaluate_fn, *vars(found.strategy).values())
+def _has_callbacks(started: Start) -> bool:
+    values = (started.evaluate_fn, *vars(started.strategy).values())
     return any(callable(value) and not is_flowers(value) for value in values)
 
 

@@ -112,7 +112,8 @@ def translate(
     Raises:
         TrainerError: The job would make other models than the app.
     """
-    strategy, parts = found.strategy, _parts(found)
+    strategy = found.strategy
+    parts = _parts(found)
     subject = f"strategy {type(strategy).__name__}"
     if found.server is not None and type(found.server) is not Server:
         subject += f" with server {type(found.server).__name__}"
@@ -122,7 +123,9 @@ def translate(
     spec: Mapping[str, Any] = candidates[0]
     key = next((part.weighted_by_key for part in parts if "weighted_by_key" in vars(part)), None)
     key = key or ("num-examples" if isinstance(strategy, Strategy) else "num_examples")
-    is_own, known, warnings = not _is_plain(found), _feature(parts, FEATURES), []
+    is_own = not _is_plain(found)
+    known = _feature(parts, FEATURES)
+    warnings = []
     methods = ", ".join(dict.fromkeys(name for part in parts for name in _not_run(part, live=live)))
     if is_own and substitute:
         lost = f", which {known.feature}" if known else ""
@@ -131,7 +134,8 @@ def translate(
     elif is_own:
         verdict = Probe(found, parts, candidates).judge(clients, key, is_live=live, initial=initial)
         if isinstance(verdict, Same):
-            spec, key = verdict.strategy, verdict.weight_key
+            spec = verdict.strategy
+            key = verdict.weight_key
         elif known or isinstance(verdict, Different) or not live:
             raise _refusal(subject, known or verdict, spec["name"])
         if methods and not live:
@@ -166,7 +170,12 @@ def _parts(found: Start) -> list[Any]:
     parts = [part for part in (found.strategy, found.server) if part is not None]
     for part in parts:
         for value in vars(part).values():
-            held = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else [value]
+            if isinstance(value, dict):
+                held = list(value.values())
+            elif isinstance(value, list | tuple):
+                held = list(value)
+            else:
+                held = [value]
             inner = (each for each in held if isinstance(each, Strategy | LegacyStrategy))
             parts.extend(each for each in inner if not any(each is known for known in parts))
     return parts
@@ -240,7 +249,8 @@ def _nearest(strategy: object) -> dict[str, Any] | None:
 def _check_krum(strategy: object, parameters: Mapping[str, Any], clients: int) -> None:
     """Refuse numbers that Flower accepts, although its result then means nothing."""
     fraction, fewest = (getattr(strategy, _option(strategy, name)) for name in ("fraction_train", "min_train_nodes"))
-    count, subject = max(int(clients * fraction), fewest), f"strategy {type(strategy).__name__}"
+    count = max(int(clients * fraction), fewest)
+    subject = f"strategy {type(strategy).__name__}"
     if count < (least := ComparingParameters(byzantine=parameters["byzantine"]).least_updates):
         raise TrainerError(
             f"{subject} with {_option(strategy, 'num_malicious_nodes')}={parameters['byzantine']} is robust only with "

@@ -56,7 +56,8 @@ def is_counter(array: np.ndarray[Any, Any]) -> bool:
 
 def moved(model: Model, change: Floats | Values) -> Model:
     """Return a model plus a repeated change, in float32 or wider."""
-    result, begin = dict(model), 0
+    result = dict(model)
+    begin = 0
     for name, array in model.items():
         if not is_counter(array):
             part = np.roll(change, -begin).astype(np.promote_types(array.dtype, np.float32))
@@ -109,7 +110,8 @@ class Expectation:
     """A strategy of fedjob that follows the made-up rounds."""
 
     def __init__(self, spec: Mapping[str, Any]) -> None:
-        self._name, self._is_uniform = spec["name"], spec.get("weighting") == "Uniform"
+        self._name = spec["name"]
+        self._is_uniform = spec.get("weighting") == "Uniform"
         parameters = STRATEGIES[self._name].model_validate(spec.get("parameters", {}))
         self._strategy = implementation(self._name)(**dict(parameters))
         initial = getattr(self._strategy, "initial_state", {})
@@ -129,7 +131,8 @@ class Expectation:
 
     def _changes(self, number: int, updates: Values, elements: int) -> list[Floats]:
         """Return the change; for Krum also that of the reverse order, since Flower breaks ties by arrival."""
-        strategy, order = self._strategy, list(range(len(updates)))
+        strategy = self._strategy
+        order = list(range(len(updates)))
         weights = [1 if self._is_uniform else examples(position) for position in order]
         if isinstance(strategy, MeanStrategy):
             mean = np.average(updates.astype(np.float64), axis=0, weights=np.array(weights, np.float64))

@@ -78,15 +78,15 @@ def start(
 ) -> Start:
     """Run a `ServerApp` until it starts its strategy, and call ``look`` there; raise `TrainerError` if it does not."""
 
-    def stop(found: Start, _loop: Loop) -> NoReturn:
+    def stop(call: Start, _loop: Loop) -> NoReturn:
         look()
-        raise _Started(found)
+        raise _Started(call)
 
     try:
         run_server(reference, run_config, Nodes(clients), stop)
     except _Started as started:
-        found: Start = started.args[0]
-        return found
+        call: Start = started.args[0]
+        return call
     except Refused as refusal:
         raise TrainerError(str(refusal)) from None
     raise TrainerError(f"Flower app {reference} starts no strategy; {STRATEGIES_ONLY}")
@@ -165,31 +165,34 @@ def _call(
     bound.apply_defaults()
     rest = [name for name, each in bound.signature.parameters.items() if each.kind is Parameter.VAR_KEYWORD]
     keywords = bound.arguments[rest[0]] if rest else {}
-    given = {name: value for name, value in bound.arguments.items() if name not in rest} | keywords
-    if not {"initial_arrays", "num_rounds"} <= given.keys():
+    arguments = {name: value for name, value in bound.arguments.items() if name not in rest} | keywords
+    if not {"initial_arrays", "num_rounds"} <= arguments.keys():
         return None
     usual = signature(FLOWERS_START).parameters.keys()
 
-    def loop(found: Start, is_flowers: bool) -> Any:  # noqa: FBT001 - a Loop
-        changed = {"num_rounds": found.rounds, **({"evaluate_fn": found.evaluate_fn} if found.evaluate_fn else {})}
+    def loop(started: Start, is_flowers: bool) -> Any:  # noqa: FBT001 - a Loop
+        changed = {
+            "num_rounds": started.rounds,
+            **({"evaluate_fn": started.evaluate_fn} if started.evaluate_fn else {}),
+        }
         if is_flowers:
-            known = {name: given[name] for name in usual & given.keys()}
-            return FLOWERS_START(**known | changed | {"self": found.strategy, "grid": nodes})
+            known = {name: arguments[name] for name in usual & arguments.keys()}
+            return FLOWERS_START(**known | changed | {"self": started.strategy, "grid": nodes})
         for name, value in changed.items():
             (keywords if name in keywords else bound.arguments)[name] = value
         return method(*bound.args, **bound.kwargs)
 
-    found = Start(
+    started = Start(
         strategy=args[0],
-        arrays=given["initial_arrays"],
-        rounds=given["num_rounds"],
-        train_config=given.get("train_config") or {},
-        evaluate_config=given.get("evaluate_config") or {},
-        evaluate_fn=given.get("evaluate_fn"),
-        timeout=given.get("timeout", 3600),
-        extra={name: value for name, value in given.items() if name not in usual and not _is_rest(bound, name)},
+        arrays=arguments["initial_arrays"],
+        rounds=arguments["num_rounds"],
+        train_config=arguments.get("train_config") or {},
+        evaluate_config=arguments.get("evaluate_config") or {},
+        evaluate_fn=arguments.get("evaluate_fn"),
+        timeout=arguments.get("timeout", 3600),
+        extra={name: value for name, value in arguments.items() if name not in usual and not _is_rest(bound, name)},
     )
-    return found, loop
+    return started, loop
 
 
 def _is_rest(bound: Any, name: str) -> bool:
@@ -197,24 +200,27 @@ def _is_rest(bound: Any, name: str) -> bool:
     return parameter is not None and parameter.kind is Parameter.VAR_POSITIONAL
 
 
-def _legacy_call(given: Mapping[str, Any], nodes: Nodes) -> tuple[Start, Loop]:
+def _legacy_call(components: Mapping[str, Any], nodes: Nodes) -> tuple[Start, Loop]:
     """Convert the components that a ``server_fn`` returned."""
-    server, config = SERVERS.init_defaults(given["server"], given["config"], given["strategy"], given["client_manager"])
-    strategy, manager = server.strategy, server.client_manager()
+    server, config = SERVERS.init_defaults(
+        components["server"], components["config"], components["strategy"], components["client_manager"]
+    )
+    strategy = server.strategy
+    manager = server.client_manager()
     register(manager, nodes)
     parameters = strategy.initialize_parameters(client_manager=manager)
 
     def evaluate(round_number: int, arrays: ArrayRecord) -> Mapping[str, Any] | None:
-        found = strategy.evaluate(round_number, ndarrays_to_parameters(arrays.to_numpy_ndarrays()))
-        return found and {"loss": found[0], **found[1]}
+        result = strategy.evaluate(round_number, ndarrays_to_parameters(arrays.to_numpy_ndarrays()))
+        return result and {"loss": result[0], **result[1]}
 
-    def loop(found: Start, is_flowers: bool) -> None:  # noqa: FBT001 - a Loop
+    def loop(started: Start, is_flowers: bool) -> None:  # noqa: FBT001 - a Loop
         chosen = Server(client_manager=manager, strategy=strategy) if is_flowers else server
         # Flower's strategies give their initial model only once.
         with patch.object(type(strategy), "initialize_parameters", return_value=parameters):
-            SERVERS.run_fl(chosen, ServerConfig(found.rounds, config.round_timeout))
+            SERVERS.run_fl(chosen, ServerConfig(started.rounds, config.round_timeout))
 
-    found = Start(
+    started = Start(
         strategy=strategy,
         arrays=ArrayRecord(parameters_to_ndarrays(parameters)) if parameters else None,
         rounds=config.num_rounds,
@@ -224,4 +230,4 @@ def _legacy_call(given: Mapping[str, Any], nodes: Nodes) -> tuple[Start, Loop]:
         timeout=config.round_timeout,
         server=server,
     )
-    return found, loop
+    return started, loop

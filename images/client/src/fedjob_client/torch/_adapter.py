@@ -58,7 +58,8 @@ def check_loadable(trainer: Any) -> None:
 
 def _may_be_mixed(base: Any, frozen: Mapping[str, Any]) -> bool:
     """Return false if transformers has made all frozen weights in one way. That spares loading a large base twice."""
-    source, config = getattr(base, "name_or_path", None), getattr(base, "config", None)
+    source = getattr(base, "name_or_path", None)
+    config = getattr(base, "config", None)
     if source is None or config is None:
         return True
     if not source:
@@ -89,7 +90,8 @@ def _differs(model: Any, key: str, own: Any, other: Any) -> bool:
     if own.shape != other.shape or not own.numel() or not is_readable(other):  # the constructor has changed it
         return False
     rows = [value.detach().reshape(len(value) if value.ndim > 1 else 1, -1) for value in (own, other)]
-    lengths, distances = [], []
+    lengths = []
+    distances = []
     for first, second in zip(*(value.split(ROWS_AT_ONCE) for value in rows), strict=True):
         block = first.cpu().float()
         lengths.append(block.norm(dim=1))

@@ -99,25 +99,26 @@ def devices_of_steps(model: Any) -> Iterator[set[str]]:
 
     The end of a training tells nothing: a loop may train on the GPU and then move the module back.
     """
-    found: set[str] = set()
+    device_types: set[str] = set()
     seen: set[int] = set()
 
     def note(optimizer: Any, _args: Any, _kwargs: Any) -> None:
         if id(optimizer) not in seen:
             seen.add(id(optimizer))
             stepped = (item for group in optimizer.param_groups for item in group["params"])
-            found.update(item.device.type for item in (*stepped, *model.parameters()))
+            device_types.update(item.device.type for item in (*stepped, *model.parameters()))
             if torch.distributed.is_available() and torch.distributed.is_initialized():
-                found.add(ELSEWHERE)
+                device_types.add(ELSEWHERE)
 
     with register_optimizer_step_pre_hook(note):
-        yield found
+        yield device_types
 
 
 @contextmanager
 def without_tf32() -> Iterator[None]:
     """Compute convolutions and matrix products with all bits of float32."""
-    cudnn, matmul = torch.backends.cudnn, torch.backends.cuda.matmul
+    cudnn = torch.backends.cudnn
+    matmul = torch.backends.cuda.matmul
     # From 2.9 on, reading allow_tf32 fails once anyone has set fp32_precision.
     is_new = hasattr(cudnn, "conv")
     name, exact = ("fp32_precision", "ieee") if is_new else ("allow_tf32", False)

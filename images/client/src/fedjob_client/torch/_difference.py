@@ -15,7 +15,7 @@ from fedjob_client.trainer import Array, Params, check_shapes
 from fedjob_protocol._runtime.heap import make_room
 
 
-class Start:
+class TensorSnapshot:
     """A module's tensors before a training, just after ``params`` were loaded into them.
 
     A tensor is copied only if no read-only array tells its values.

@@ -79,7 +79,9 @@ def _belongs_to_layer(model: Any, key: str) -> bool:
 
 def _sums(value: Any, position: int) -> Any:
     """Return the sketch of one tensor: of its direction, plus the logarithm of its length."""
-    sums, squares, flat = np.zeros(SKETCH_SIZE), 0.0, value.reshape(-1)
+    sums = np.zeros(SKETCH_SIZE)
+    squares = 0.0
+    flat = value.reshape(-1)
     signs = _block_signs().to(value.device)
     for start in range(0, len(flat), BLOCK):
         # A matrix product would be faster, but its precision is a setting of the trainer.

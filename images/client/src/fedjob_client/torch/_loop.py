@@ -50,14 +50,16 @@ class Loop:
     """Trains a trainer's module on its own device."""
 
     def __init__(self, trainer: Any, stepper: Stepper) -> None:
-        self._trainer, self._stepper = trainer, stepper
+        self._trainer = trainer
+        self._stepper = stepper
         self._repeatable: list[Any] = []
         """With Float16: copies of the batches since the last step, since ``forward`` may change them."""
 
     def epoch(self, loader: Iterable[Any]) -> tuple[Means, int]:
         """Return the metrics of an epoch, and the number of rows that it has left out. The last step ends it."""
         self._trainer.model.train()
-        sums, skipped = Means(), 0
+        sums = Means()
+        skipped = 0
         for batch in loader:
             if self._stepper.may_overflow:
                 self._repeatable.append(_backup(batch))
@@ -85,7 +87,8 @@ class Loop:
     def _train(self, batch: Any, sums: Means | None) -> bool:
         """Train on a batch, and return whether that was possible. Without ``sums``, compute no metrics."""
         trainer = self._trainer
-        forward, rows = partial(trainer.forward, on_device(trainer.device, batch)), trainer.count(batch)
+        forward = partial(trainer.forward, on_device(trainer.device, batch))
+        rows = trainer.count(batch)
         with self._stepper.batch():
             result = _single_rows.unless_refused(trainer.model, forward) if rows == 1 else forward()
             loss: Any = None if result is None else trainer.loss(*result)

@@ -19,7 +19,9 @@ class Pictures(torch.utils.data.Dataset[tuple[Any, Any]]):  # type: ignore[misc,
     """Channels first and from 0 to 1, as torchvision's ``ToTensor`` gives them. Each is read when it is used."""
 
     def __init__(self, examples: LazyExamples, y: Any) -> None:
-        self._examples, self._y, self._size = examples, y, None
+        self._examples = examples
+        self._y = y
+        self._size = None
 
     def __len__(self) -> int:
         return len(self._y)

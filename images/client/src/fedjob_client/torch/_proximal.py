@@ -27,7 +27,8 @@ class ProximalTerm:
     """Adds the term and any correction to an optimizer's gradient, and the term to the loss of its closure."""
 
     def __init__(self, mu: float, parameters: Iterable[Any], corrected: CorrectedSteps | None = None) -> None:
-        self._mu, self.corrected = mu, corrected
+        self._mu = mu
+        self.corrected = corrected
         self._parameters = set(parameters) if mu else set()
         self._start = {item: item.detach().clone() for item in self._parameters if item.requires_grad}
         self._has_term: set[Any] = set()  # the step of one optimizer may call that of another
@@ -75,7 +76,8 @@ class ProximalTerm:
             if not item.requires_grad or item in self._has_term:
                 continue
             self._has_term.add(item)
-            factor = (-1 if group.get("maximize") else 1) * (1 if scale is None else scale.to(item.device))
+            sign = -1 if group.get("maximize") else 1
+            factor = sign if scale is None else sign * scale.to(item.device)
             if item in self._parameters:
                 self._pull(optimizer, item, self._distance(item).mul_(factor))
                 pulled.append(item)

@@ -38,7 +38,8 @@ class ScratchBuffers:
     """The changing buffers of a trainer's class that were found to be unread. A host's clients share it."""
 
     def __init__(self, keys: Iterable[str] = (), *, is_rehearsal: bool = False) -> None:
-        self._keys, self._is_rehearsal = set(keys), is_rehearsal
+        self._keys = set(keys)
+        self._is_rehearsal = is_rehearsal
         self._reported: set[str] = set()
 
     def watched(self, trainer: Any, fit: Callable[[TrainConfig], Result]) -> Callable[[TrainConfig], Result]:
@@ -126,10 +127,10 @@ class ScratchBuffers:
 
         def reporting(*arguments: Any, **named: Any) -> Mapping[str, Any]:
             before = set(taint.read)
-            found = dict(metrics(*arguments, **named))
-            self._reported |= (taint.read - before) | taint.sources(found)
+            values = dict(metrics(*arguments, **named))
+            self._reported |= (taint.read - before) | taint.sources(values)
             taint.read = before
-            return {name: taint.unmarked(value) for name, value in found.items()}
+            return {name: taint.unmarked(value) for name, value in values.items()}
 
         trainer.metrics = reporting
         try:
@@ -145,7 +146,8 @@ def _buffers(trainer: Any) -> dict[str, Any]:
 @contextmanager
 def isolated(context: ClientContext) -> Iterator[ClientContext]:
     """Yield a context with a copy of the client's files, and restore the generators afterwards."""
-    python, numpy = random.getstate(), np.random.get_state()  # noqa: NPY002 - the global generator is used by other code
+    python = random.getstate()
+    numpy = np.random.get_state()  # noqa: NPY002 - the global generator is used by other code
     devices = [torch.cuda.current_device()] if torch.cuda.is_initialized() else []
     with tempfile.TemporaryDirectory(prefix="fedjob-twin-") as folder, torch.random.fork_rng(devices):
         if context.state_folder and context.state_folder.is_dir():

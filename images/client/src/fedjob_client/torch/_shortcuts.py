@@ -17,7 +17,9 @@ class PlainSgd:
     """``torch.optim.SGD`` without options, on the CPU. The first real optimizer imports the compiler, for seconds."""
 
     def __init__(self, parameters: Sequence[Any], learning_rate: float, before_step: Callable[[], None]) -> None:
-        self._parameters, self._learning_rate, self._before_step = parameters, learning_rate, before_step
+        self._parameters = parameters
+        self._learning_rate = learning_rate
+        self._before_step = before_step
 
     @staticmethod
     def fits(parameters: Sequence[Any]) -> bool:
@@ -43,14 +45,18 @@ class PlainSgd:
 
 def in_whole_batches(loader: Iterable[Any]) -> Iterable[Any]:
     """Return a loader with the same batches and random numbers, which takes a batch of tensors in one operation."""
-    given: Any = loader
-    if type(given) is not DataLoader or type(given.dataset) is not TensorDataset:
+    candidate: Any = loader
+    if type(candidate) is not DataLoader or type(candidate.dataset) is not TensorDataset:
         return loader
-    is_usual = given.collate_fn is default_collate and given.batch_size and not (given.num_workers or given.pin_memory)
-    is_drawn = type(given.sampler) in (torch.utils.data.RandomSampler, torch.utils.data.SequentialSampler)
-    if not (is_usual and is_drawn and all(map(_is_plain, given.dataset.tensors))):
+    is_usual = (
+        candidate.collate_fn is default_collate
+        and candidate.batch_size
+        and not (candidate.num_workers or candidate.pin_memory)
+    )
+    is_drawn = type(candidate.sampler) in (torch.utils.data.RandomSampler, torch.utils.data.SequentialSampler)
+    if not (is_usual and is_drawn and all(map(_is_plain, candidate.dataset.tensors))):
         return loader
-    return _Batches(given)
+    return _Batches(candidate)
 
 
 def _is_plain(item: Any) -> bool:

@@ -7,7 +7,7 @@ an `Entry` for each tensor, whose *fate* is shared, local, constant or unread.
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import numpy as np
 import torch
@@ -33,20 +33,29 @@ def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_con
     constants = packed({name: to_numpy(value) for name, value in sent.items() if is_dense(value)})
     loadable = {entry.key for entry in entries if entry.fate in (Fate.SHARED, Fate.UNREAD)}
     is_whole = loadable.union(*(item.names for item in constants)) == model.state_dict(keep_vars=True).keys()
+    is_peft = is_partial and is_adapter(model)
+    loading: Literal["Peft", "Whole", "Part"]
+    if is_peft:
+        loading = "Peft"
+    elif is_whole:
+        loading = "Whole"
+    else:
+        loading = "Part"
     return ModelDescription(
         statistics=tuple(entry.name for entry in shared if entry.is_buffer),
         dtypes={entry.name: kind for entry in entries if entry.is_trained and (kind := type_name(tensors[entry.key]))},
         constants=constants,
         lacks_constants=sum(entry.fate is Fate.CONSTANT for entry in entries) > sum(len(c.names) for c in constants),
-        loading="Peft" if is_partial and is_adapter(model) else "Whole" if is_whole else "Part",
-        adapter_config=_adapter_config(model, names_base=with_constants) if is_partial and is_adapter(model) else None,
+        loading=loading,
+        adapter_config=_adapter_config(model, names_base=with_constants) if is_peft else None,
     )
 
 
 def _adapter_config(model: Any, *, names_base: bool) -> dict[str, Any] | None:
     """Return what PEFT would save, if JSON can hold it. The name of a member's base may be a path at its site."""
     config = model.active_peft_config.to_dict() | {"inference_mode": True}
-    config |= {} if names_base else {"base_model_name_or_path": None}
+    if not names_base:
+        config["base_model_name_or_path"] = None
     try:
         text = json.dumps(config, allow_nan=False, default=lambda value: sorted(set.copy(value)))
     except (TypeError, ValueError):
@@ -66,11 +75,11 @@ def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) 
         if all(name.startswith(prefix) and name not in known for name in saved):
             saved = {name.removeprefix(prefix): array for name, array in saved.items()}
     # By identity, because safetensors stores tied weights once.
-    given = {id(tensors[known[name].key]): array for name, array in saved.items() if name in known}
+    by_identity = {id(tensors[known[name].key]): array for name, array in saved.items() if name in known}
     params = {name: array for name, array in saved.items() if name not in known}
     for entry in entries:
         value = tensors[entry.key]
-        array = saved.get(entry.name, given.get(id(value)))
+        array = saved.get(entry.name, by_identity.get(id(value)))
         if entry.is_trained and (array is not None or not entry.is_required):
             params[entry.name] = to_array(value) if array is None else array
         elif entry.fate is Fate.CONSTANT and array is not None and not _is_same(array, value):
@@ -83,7 +92,8 @@ def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) 
 
 def _is_same(array: Array, value: Any) -> bool:
     """Return whether an array has a tensor's values, also if one of them was rounded to half precision."""
-    own, other = torch.from_numpy(to_numpy(value)), torch.from_numpy(np.array(array))
-    kinds = (value.dtype, torch.float16, torch.bfloat16) if value.is_floating_point() else (own.dtype,)
-    other = other.to(value.dtype).to(own.dtype)
-    return any(np.array_equal(own.to(kind).to(own.dtype), other, equal_nan=True) for kind in kinds)
+    current = torch.from_numpy(to_numpy(value))
+    other = torch.from_numpy(np.array(array))
+    kinds = (value.dtype, torch.float16, torch.bfloat16) if value.is_floating_point() else (current.dtype,)
+    other = other.to(value.dtype).to(current.dtype)
+    return any(np.array_equal(current.to(kind).to(current.dtype), other, equal_nan=True) for kind in kinds)

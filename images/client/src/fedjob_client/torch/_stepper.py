@@ -35,9 +35,13 @@ class Stepper:
     """
 
     def __init__(self, optimizer: Any, parameters: Sequence[Any], device: Any, config: TrainConfig) -> None:
-        self.optimizer, self._parameters, self._device = optimizer, parameters, device
-        self._precision, self._batches = config.mixed_precision, config.gradient_accumulation or 1
-        self._steps, self._most = 0, config.local_steps
+        self.optimizer = optimizer
+        self._parameters = parameters
+        self._device = device
+        self._precision = config.mixed_precision
+        self._batches = config.gradient_accumulation or 1
+        self._steps = 0
+        self._most = config.local_steps
         self._sizes: list[int] = []
         """Examples of each batch since the last step."""
         self.around_step: Callable[[], AbstractContextManager[float]] = lambda: nullcontext(1.0)

@@ -63,7 +63,8 @@ class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
         is_replaced = _overwrites(name, args)
         needs_only_shape = is_replaced or name.startswith("new_") or name.endswith("_like") or name == "__set__"
         sources = self.sources((args[1:] if needs_only_shape else args, named))
-        before, self.is_following = self.is_following, name not in BACKWARD
+        before = self.is_following
+        self.is_following = name not in BACKWARD
         try:
             result = func(*args, **named)
         finally:

@@ -77,12 +77,19 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
             is_local = _matches(name, exclude)
             is_wanted = is_default or is_local or id(value) in running or _matches(key, also_shared)
             can_train = is_wanted and is_dense(value) and (value.requires_grad or is_finite(value))
-            fate = (Fate.LOCAL if is_local else Fate.SHARED) if can_train else Fate.CONSTANT
+            if id(value) in unread:
+                fate = Fate.UNREAD
+            elif not can_train:
+                fate = Fate.CONSTANT
+            elif is_local:
+                fate = Fate.LOCAL
+            else:
+                fate = Fate.SHARED
             entries.append(
                 Entry(
                     key=key,
                     name=name,
-                    fate=Fate.UNREAD if id(value) in unread else fate,
+                    fate=fate,
                     is_buffer=not isinstance(value, torch.nn.Parameter),
                     is_saved=key in saved,
                     is_required=is_default and value.is_floating_point(),
@@ -132,14 +139,14 @@ def changed_constants(model: Any, entries: Sequence[Entry], before: Mapping[str,
             f"the training added the tensors {sorted(now - saved)[:3]} and removed {sorted(saved - now)[:3]}; create "
             "all tensors in make_model, and keep a wrapper of the module in another variable than self.model"
         )
-    return [
-        key
-        for key, after in constants_of(model, entries, state).items()
-        # A change of type is the precision of a loop. A buffer outside the state dict that is resized is a cache.
-        if (old := before.get(key, after)) != after
-        and old.dtype == after.dtype
-        and (key in saved or old.shape == after.shape)
-    ]
+    changed = []
+    for key, after in constants_of(model, entries, state).items():
+        old = before.get(key, after)
+        is_cast = old.dtype != after.dtype  # a loop may choose its precision
+        is_resized_cache = key not in saved and old.shape != after.shape
+        if old != after and not is_cast and not is_resized_cache:
+            changed.append(key)
+    return changed
 
 
 def lost_error(changed: Sequence[str]) -> TrainerError:

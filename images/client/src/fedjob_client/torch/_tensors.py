@@ -20,9 +20,9 @@ from fedjob_protocol._numerics.state_dict import as_floats, as_type
 def tensors_of(model: Any, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Return the tensors of a module's state dict, which may be given, and the buffers that it leaves out."""
     state = model.state_dict(keep_vars=True) if state is None else state
-    found = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
-    saved = {id(value) for value in found.values()}
-    return {name: value for name, value in model.named_buffers() if id(value) not in saved} | found
+    in_state_dict = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
+    saved = {id(value) for value in in_state_dict.values()}
+    return {name: value for name, value in model.named_buffers() if id(value) not in saved} | in_state_dict
 
 
 @contextmanager
@@ -54,8 +54,12 @@ def is_finite(value: Any) -> bool:
 
 def to_numpy(value: Any) -> Array:
     """Copy a tensor; floating-point types below float32 become float32."""
-    is_narrow = value.is_floating_point() and value.dtype != torch.float64
-    kind = torch.float32 if is_narrow else torch.complex64 if value.dtype == torch.complex32 else value.dtype
+    if value.is_floating_point() and value.dtype != torch.float64:
+        kind = torch.float32
+    elif value.dtype == torch.complex32:
+        kind = torch.complex64
+    else:
+        kind = value.dtype
     array: Array = value.detach().to("cpu", kind, copy=True).contiguous().numpy()
     return array
 

@@ -31,7 +31,7 @@ from fedjob_client.torch._construction import attributes_restored, drop_gradient
 from fedjob_client.torch._counting import default_count, with_checked_counts
 from fedjob_client.torch._determinism import reproducible as reproducible  # noqa: PLC0414 - released here
 from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
-from fedjob_client.torch._difference import Start
+from fedjob_client.torch._difference import TensorSnapshot
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
 from fedjob_client.torch._loop import on_device as on_device  # noqa: PLC0414 - released here
@@ -215,12 +215,12 @@ class TorchTrainer:
                 f"training.optimizer.name: {settings.name!r} is not known; known: SGD, Adam, AdamW; or override "
                 "make_optimizer"
             )
-        given = dict(settings.parameters)
-        options: dict[str, Any] = {to: given.pop(name) for name, to in _PLAIN.items() if name in given}
-        if settings.name != "SGD" and ("beta1" in given or "beta2" in given):
-            options["betas"] = (given.pop("beta1", 0.9), given.pop("beta2", 0.999))
-        if given:
-            raise SettingsError(f"training.optimizer.parameters: {settings.name} has no {', '.join(sorted(given))}")
+        remaining = dict(settings.parameters)
+        options: dict[str, Any] = {to: remaining.pop(name) for name, to in _PLAIN.items() if name in remaining}
+        if settings.name != "SGD" and ("beta1" in remaining or "beta2" in remaining):
+            options["betas"] = (remaining.pop("beta1", 0.9), remaining.pop("beta2", 0.999))
+        if remaining:
+            raise SettingsError(f"training.optimizer.parameters: {settings.name} has no {', '.join(sorted(remaining))}")
         try:
             return make(parameters, lr=config.learning_rate, **options)
         except (TypeError, ValueError) as error:
@@ -241,11 +241,13 @@ class TorchTrainer:
         size = self._fedjob_epoch_size(loader) if config.local_steps else None
         loader = in_whole_batches(with_checked_counts(loader, self, config.batch_size))
         stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
-        sums, skipped = Means(), 0
+        sums = Means()
+        skipped = 0
         with self.__default_loop(stepper, config) as loop:
             for epoch in range(1, (config.local_steps or config.epochs) + 1):  # each has a step, or more
                 batches = chain(loader)  # the loop and _count_rest share one iteration
-                before, (sums, skipped) = sums.count, loop.epoch(batches)
+                before = sums.count
+                sums, skipped = loop.epoch(batches)
                 if before and not sums.count:
                     raise DataError(
                         f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
@@ -255,7 +257,10 @@ class TorchTrainer:
                     size = sums.count + skipped + self._fedjob_count_rest(batches, config)
                 if config.local_steps and (stepper.is_done or not sums.count):
                     break
-        return (size or sums.count + skipped) if sums.count else 0, sums.means()
+        if not sums.count:
+            return 0, sums.means()
+        examples = size or (sums.count + skipped)
+        return examples, sums.means()
 
     # For the client
 
@@ -290,7 +295,7 @@ class TorchTrainer:
             drop_gradients(self)
             self.load(params)
             tensors = self._fedjob_tensors()
-            start = Start(tensors, params)
+            start = TensorSnapshot(tensors, params)
             seed_training(config.seed)
             self.model.train()
             constants = fates.constants_of(self.model, self._fedjob_fates)
@@ -327,8 +332,8 @@ class TorchTrainer:
         with named("predicting on the GPU"), torch.no_grad():
             self.load(params)
             self.model.eval()
-            found: Array = self.outputs(self.__in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
-        return found
+            predictions: Array = self.outputs(self.__in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
+        return predictions
 
     @contextmanager
     def module_in_evaluation(self) -> Iterator[None]:
@@ -343,7 +348,8 @@ class TorchTrainer:
 
     def describe_tensors(self) -> ModelDescription:
         """Describe the job's model. An external client omits its constant tensors, since they may hold its data."""
-        is_partial, is_member = self.shared == "trainable", self.context.is_member
+        is_partial = self.shared == "trainable"
+        is_member = self.context.is_member
         return state_dict.describe(self.model, self._fedjob_fates, is_partial=is_partial, with_constants=not is_member)
 
     def convert_state_dict(self, saved: Params) -> Params:
@@ -358,7 +364,8 @@ class TorchTrainer:
     @contextmanager
     def __counting_test_loaders(self) -> Iterator[None]:
         """Note the size of the test loader that an own `evaluate` asks for."""
-        make_loader, self._fedjob_test_loader_examples = self.make_loader, None
+        make_loader = self.make_loader
+        self._fedjob_test_loader_examples = None
         if "make_loader" in vars(self):  # an attribute of the user's
             yield
             return
@@ -442,7 +449,8 @@ class TorchTrainer:
 
     def _fedjob_idle_gpus(self) -> str | None:
         """Say which share of several requested GPUs it uses, and the remedy; ``None`` if it may use them all."""
-        usable, used = usable_gpus(self.device), self._fedjob_gpus_seen
+        usable = usable_gpus(self.device)
+        used = self._fedjob_gpus_seen
         if usable < 2:
             return None
         if self.context.role != "Trainer":
@@ -542,7 +550,8 @@ class TorchTrainer:
         if needs_term and count:
             check_term(was_added=term.was_added, was_read=watched.has_told_mu)
             reads_of(watched).add("proximal_mu")
-        return count, metrics, term.corrected.sizes() if term.corrected and count else None
+        step_sizes = term.corrected.sizes() if term.corrected and count else None
+        return count, metrics, step_sizes
 
     def __observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
         """Call `fit`, and note if it leaves the GPU idle."""

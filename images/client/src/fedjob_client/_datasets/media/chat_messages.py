@@ -33,8 +33,8 @@ def chat_of(messages: object, tools: object, unused_keys: set[str]) -> Chat:
     if not isinstance(messages, list | None):
         raise NoExampleError("has no list of messages; expected objects with role and content in square brackets")
     chat: Chat = []
-    for given in messages or ():
-        fields = given if isinstance(given, dict) else {}
+    for entry in messages or ():
+        fields = entry if isinstance(entry, dict) else {}
         message = _message(fields)
         if not chat and (functions := _functions(fields.get("tools") or tools, "tools")):
             message["tools"] = functions

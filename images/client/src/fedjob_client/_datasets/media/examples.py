@@ -30,7 +30,8 @@ class LazyExamples:
     """
 
     def __init__(self, read: Callable[[int], Any], rows: npt.NDArray[np.int64]) -> None:
-        self._read, self._rows = read, rows
+        self._read = read
+        self._rows = rows
 
     @property
     def shape(self) -> tuple[int]:

@@ -56,7 +56,8 @@ class Lines:
         except OSError as error:
             raise DataError(f"cannot be opened: {error.strerror}") from None
         with file:
-            start = file.seek(len(codecs.BOM_UTF8) if file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8 else 0)
+            has_bom = file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8
+            start = file.seek(len(codecs.BOM_UTF8) if has_bom else 0)
             for number, line in enumerate(iter(lambda: file.readline(MAX_LINE_BYTES), b""), 1):
                 if len(line) == MAX_LINE_BYTES:
                     raise DataError(f"line {number} is longer than the limit of {MAX_LINE_BYTES:,} bytes; divide it")
@@ -77,7 +78,8 @@ class Lines:
             with self._open() as file:
                 for row in rows:
                     file.seek(self.starts[row])
-                    if zlib.crc32(line := file.readline(MAX_LINE_BYTES).rstrip(b"\r\n")) != self.checks[row]:
+                    line = file.readline(MAX_LINE_BYTES).rstrip(b"\r\n")
+                    if zlib.crc32(line) != self.checks[row]:
                         raise ColumnError("data: the file has changed since it was read; leave it alone during a job")
                     yield line.decode()
         except OSError as error:

@@ -15,16 +15,16 @@ from fedjob_client.data.dataset import Array
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listing:
-    """Arrays have an entry for each row of `table`."""
+    """The examples of a folder or a file. Each array has an entry for each row of `table`."""
 
     table: Table
     label: Column | None
     read: Callable[[int], Any]
     """Returns the example of a row. It can be pickled, for the workers of a data loader."""
     keys: Array
-    """`key_of` a picture's path or a text, which is the same wherever the row is."""
+    """A hash of each image's path or of each text, which is the same wherever the row is."""
     groups: Array | None
-    """`key_of` the patient."""
+    """A hash of each example's patient. Examples with the same hash stay together."""
     has_patients: bool = False
     """False if `groups` only joins the rows of one picture."""
     is_usable: Array

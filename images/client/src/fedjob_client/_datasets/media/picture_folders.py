@@ -41,7 +41,7 @@ _PREFERRED: Final = ("train", "training", "val", "valid", "validation", "dev", "
 _log = logging.getLogger(__name__)
 
 
-class Found(NamedTuple):
+class ImageFile(NamedTuple):
     """A file in a folder."""
 
     path: str
@@ -52,10 +52,10 @@ class Found(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Folder:
+class ImageFolder:
     """The files in an order that depends on neither the file system nor Unicode forms."""
 
-    files: list[Found]
+    files: list[ImageFile]
     is_split: bool
     notes: list[str]
     warnings: list[str]
@@ -68,7 +68,7 @@ def composed(name: str) -> str:
     return unicodedata.normalize("NFC", name)
 
 
-def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> Folder:
+def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> ImageFolder:
     """List a folder.
 
     Args:
@@ -82,7 +82,9 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     paths = list(islice(_walk(str(root), "", {os.path.realpath(root)}, 0), MAX_FILES + 1))
     check_limit(len(paths), MAX_FILES, "files or more", "divide the folder")
     kept = [path for path in paths if os.path.splitext(path)[1].lower() not in _COMPANIONS]  # noqa: PTH122
-    notes = ["files such as .txt and .json are not taken for pictures"] * (len(kept) < len(paths))
+    notes = []
+    if len(kept) < len(paths):
+        notes.append("files such as .txt and .json are not taken for pictures")
     steps = [path.split("/") for path in sorted(kept, key=composed)]
     tops = {each[0] for each in steps if len(each) > 1}
     candidates = [top for top in sorted(tops) if value_key(top) not in classes]
@@ -94,7 +96,7 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         steps = [each for each in shortened_steps if each[0] in parts]
     depth = int(bool(parts))
     files = [
-        Found("/".join(each), composed(each[depth]) if len(each) > depth + 1 else "", parts.get(each[0], False))
+        ImageFile("/".join(each), composed(each[depth]) if len(each) > depth + 1 else "", parts.get(each[0], False))
         for each in steps
         if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
     ]
@@ -106,7 +108,7 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     notes += _left_out(root, kept, files)
     if subfolders:
         notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")
-    return Folder(
+    return ImageFolder(
         files=files,
         is_split=len({*parts.values()}) == 2,
         notes=notes,
@@ -127,12 +129,12 @@ def _split_words(root: Path, tops: list[str]) -> dict[str, str]:
     return families[0] if families else {}
 
 
-def _with_doubled_folder(file: Found, doubled: set[str]) -> Found:
+def _with_doubled_folder(file: ImageFile, doubled: set[str]) -> ImageFile:
     top = file.path.partition("/")[0]
     return file._replace(path=f"{top}/{file.path}") if top in doubled else file
 
 
-def _left_out(root: Path, paths: list[str], files: list[Found]) -> Iterator[str]:
+def _left_out(root: Path, paths: list[str], files: list[ImageFile]) -> Iterator[str]:
     """Yield a note if some paths are not among the files. Only the log has names, which may be those of patients."""
     unused = set(paths) - {file.path for file in files}
     if unused:
@@ -141,7 +143,7 @@ def _left_out(root: Path, paths: list[str], files: list[Found]) -> Iterator[str]
         yield "further folders or files are left out; the site's log names them"
 
 
-def _subfolders(files: list[Found], depth: int) -> list[set[str]]:
+def _subfolders(files: list[ImageFile], depth: int) -> list[set[str]]:
     """Return the names of the folders within each class that has any."""
     by_class: dict[str, set[str]] = {}
     for file in files:
@@ -177,7 +179,8 @@ def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str
         _log.warning("%s: %s", folder, error.strerror)
         raise DataError(f"has a folder that cannot be read: {error.strerror}; the site's log names it") from None
     for entry in entries:
-        if not os.path.isdir(entry) if entry.is_symlink() else not entry.is_dir():  # noqa: PTH112 - it never raises
+        is_folder = os.path.isdir(entry) if entry.is_symlink() else entry.is_dir()  # noqa: PTH112 - it never raises
+        if not is_folder:
             yield prefix + entry.name
             continue
         real = os.path.realpath(entry)
@@ -209,7 +212,7 @@ def _preferred(by_word: Mapping[str, str], sides: list[Side]) -> str | None:
     return next(iter(plain + others), None)
 
 
-def _check_classes(root: Path, files: list[Found], depth: int, classes: frozenset[str]) -> None:
+def _check_classes(root: Path, files: list[ImageFile], depth: int, classes: frozenset[str]) -> None:
     labelled = [(file.path.split("/")[: depth + 3], file.label) for file in files if file.label]
     if not labelled:
         problem = "has no folders with pictures; give each class a folder, or name a table of files and labels"

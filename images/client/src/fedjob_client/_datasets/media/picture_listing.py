@@ -126,12 +126,14 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
     if settings.split is not None and settings.test_path is None and not folder.is_split:
         problem = "a folder has no column for data.parameters.split; put the classes into folders train and test"
         raise ColumnError(f"{path}: {problem}", problem)
-    paths, key = [file.path for file in folder.files], name_key("label" if settings.label is None else settings.label)
+    paths = [file.path for file in folder.files]
+    key = name_key("label" if settings.label is None else settings.label)
     cells = pa.array([text_of(file.label) for file in folder.files], pa.string())
     grid = Grid(names=[key], columns=[cells], header=0, line_of=lambda _: 0)
     rules = {name: rule.model_copy(update={"source": None}) for name, rule in settings.recode.items()}
     form = FileFormat(missing_values=(), recode=rules)  # a class may be called NA or missing
-    wanted, groups = Wanted(categorical=frozenset([key]), allows_idle_rules=True), _patients(path, paths, settings)
+    wanted = Wanted(categorical=frozenset([key]), allows_idle_rules=True)
+    groups = _patients(path, paths, settings)
     with naming(str(path)):
         table = interpreted(str(path), grid, form, wanted, folder.notes)
     pictures = _Pictures(path.absolute(), paths, settings.max_pixels, settings.window)
@@ -155,8 +157,8 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
         pattern = re.compile(composed(settings.group_pattern))
     except re.error as error:
         raise SettingsError(f"data.parameters.groupPattern: is no regular expression: {error.msg}") from None
-    found = (pattern.search(composed(path).replace("\\", "/")) for path in paths)
-    patients = [(match and match[min(pattern.groups, 1)]) or "" for match in found]
+    matches = (pattern.search(composed(path).replace("\\", "/")) for path in paths)
+    patients = [(match and match[min(pattern.groups, 1)]) or "" for match in matches]
     if "" in patients:
         _log.warning("%s: groupPattern finds no patient in %r", source, paths[patients.index("")])
         problem = "data.parameters.groupPattern finds no patient in the path of a picture"
@@ -185,22 +187,23 @@ def checked(listing: Listing, rows: Array, threads: int, *, is_member: bool) -> 
     Raises:
         ClientError: A picture is too large, or Pillow is missing.
     """
-    source, pictures = listing.table.source, listing.read
+    source = listing.table.source
+    pictures = listing.read
     assert isinstance(pictures, _Pictures)
 
     def check_some(start: int) -> list[str | Conversion]:
         return [_check(source, pictures, row) for row in rows[start : start + _CHUNK]]
 
     with ThreadPoolExecutor(threads) as pool:  # an error cancels the chunks that have not begun
-        found = [each for chunk in pool.map(check_some, range(0, len(rows), _CHUNK)) for each in chunk]
-    unreadable = np.flatnonzero([isinstance(each, str) for each in found])
+        results = [each for chunk in pool.map(check_some, range(0, len(rows), _CHUNK)) for each in chunk]
+    unreadable = np.flatnonzero([isinstance(each, str) for each in results])
     for at in unreadable[:_MAX_NAMED]:
-        _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[rows[at]]), found[at])
+        _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[rows[at]]), results[at])
     if len(unreadable) > _MAX_NAMED:
         _log.warning("%s: %d further files are left out", source, len(unreadable) - _MAX_NAMED)
-    lossy = {row: each for row, each in zip(rows, found, strict=True) if isinstance(each, Conversion) and each.losses}
+    lossy = {row: each for row, each in zip(rows, results, strict=True) if isinstance(each, Conversion) and each.losses}
     _log_losses(source, pictures, lossy)
-    notes, warnings = described([each for each in found if isinstance(each, Conversion)], tells_range=not is_member)
+    notes, warnings = described([each for each in results if isinstance(each, Conversion)], tells_range=not is_member)
     return Checked(unreadable=rows[unreadable], notes=notes, warnings=warnings)
 
 

@@ -37,8 +37,8 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
     group = records.key(settings.group, "group") if settings.group is not None and uses_group else None
     if settings.file is not None:
         file = records.key(settings.file, "file")
-    elif len(found := _file_columns(records)) == 1:
-        file = found[0]
+    elif len(candidates := _file_columns(records)) == 1:
+        file = candidates[0]
     else:
         raise records.lacks("that alone has the paths of pictures", "name it in data.parameters.file")
     user = None if settings.user is None else records.key(settings.user, "user")
@@ -46,8 +46,8 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
     others = [key for key in records.keys if key not in (file, group, user, split)]
     if settings.label is not None:
         label = records.key(settings.label, "label")
-    elif len(found := [key for key in others if key in LABEL_NAMES] or others) == 1 and records.has_names:
-        label = found[0]
+    elif len(candidates := [key for key in others if key in LABEL_NAMES] or others) == 1 and records.has_names:
+        label = candidates[0]
     else:
         raise records.lacks("that is plainly the label", "name it in data.parameters.label")
     if label in (file, group):
@@ -73,7 +73,8 @@ def locate(table: Path, names: Sequence[str]) -> tuple[Path, list[str]]:
     Raises:
         ColumnError: No folder, or more than one, has the pictures.
     """
-    finder, sample = _Finder(), names[:: len(names) // _SAMPLE + 1]
+    finder = _Finder()
+    sample = names[:: len(names) // _SAMPLE + 1]
 
     def has_some(folder: Path) -> bool:
         return any(finder.find(str(folder), name) for name in sample)
@@ -98,14 +99,14 @@ class _Finder:
     def find(self, folder: str, name: str) -> str | None:
         if os.path.isfile(os.path.join(folder, name)):  # noqa: PTH113, PTH118 - Path takes longer than the call
             return name
-        found = PurePosixPath()
+        path = PurePosixPath()
         for step in PurePosixPath(name.replace("\\", "/")).parts:
-            entries = [step] if step in ("/", "..") else self._entries(Path(folder, found)).get(_loose(step), [])
+            entries = [step] if step in ("/", "..") else self._entries(Path(folder, path)).get(_loose(step), [])
             entries = [each for each in entries if composed(each) == composed(step)] or entries
             if len(entries) != 1:
                 return None
-            found /= entries[0]
-        return str(found) if os.path.isfile(Path(folder, found)) else None  # noqa: PTH113 - it never raises
+            path /= entries[0]
+        return str(path) if os.path.isfile(Path(folder, path)) else None  # noqa: PTH113 - it never raises
 
 
 def _loose(name: str) -> str:
@@ -116,6 +117,7 @@ def _entries(folder: Path) -> dict[str, list[str]]:
     entries: dict[str, list[str]] = {}
     with suppress(OSError, ValueError):  # its pictures then count as unreadable
         for entry in folder.iterdir():
-            for name in (entry.name, *[entry.stem] * (entry.suffix.lower() in SUFFIXES)):
-                entries.setdefault(_loose(name), []).append(entry.name)
+            entries.setdefault(_loose(entry.name), []).append(entry.name)
+            if entry.suffix.lower() in SUFFIXES:
+                entries.setdefault(_loose(entry.stem), []).append(entry.name)
     return entries

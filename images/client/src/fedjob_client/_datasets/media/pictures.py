@@ -30,8 +30,8 @@ def listed_files(content_type: str, body: bytes) -> list[tuple[str, bytes]]:
     """Return name and content of each file of a form. Files from different folders may have the same name."""
     head = f"Content-Type: {content_type}\r\n\r\n".encode("latin-1")
     parts = email.message_from_bytes(head + body, policy=HTTP).walk()
-    found = ((part.get_filename(), part.get_payload(decode=True)) for part in parts)
-    return [(name, content) for name, content in found if name and isinstance(content, bytes)]
+    files = ((part.get_filename(), part.get_payload(decode=True)) for part in parts)
+    return [(name, content) for name, content in files if name and isinstance(content, bytes)]
 
 
 WRITING: Final[Mapping[str, float]] = MappingProxyType({"digits": 0.94, "mnist": 0.71})
@@ -87,11 +87,14 @@ def _frame(image: Any, writing: float) -> tuple[int, int, int, int]:
     whole = (0, 0, image.width, image.height)
     if not len(ink):
         return whole
-    (top, left), (bottom, right) = ink.min(axis=0), ink.max(axis=0) + 1
+    top, left = ink.min(axis=0)
+    bottom, right = ink.max(axis=0) + 1
     longest = max(bottom - top, right - left)
     if 0.85 < longest / min(image.size) / writing < 1.15:
         return whole
-    x, y, half = (left + right) / 2, (top + bottom) / 2, longest / writing / 2
+    x = (left + right) / 2
+    y = (top + bottom) / 2
+    half = longest / writing / 2
     return round(x - half), round(y - half), round(x + half), round(y + half)
 
 

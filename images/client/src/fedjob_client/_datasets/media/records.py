@@ -65,8 +65,8 @@ class _Cells:
 def _delimiter_of_names(source: Path | bytes, names: frozenset[str]) -> str | None:
     """Return the delimiter if the first line has one of the names. Prose below it would mislead a guess."""
     first = (unpacked_start(source).decode("utf-8-sig", errors="replace").splitlines() or [""])[0]
-    found = (at for at in ",\t;|" if not names.isdisjoint(name_key(cell.strip('" ')) for cell in first.split(at)))
-    return max(found, key=first.count, default=None) if first.replace("\t", "").isprintable() else None
+    delimiters = (at for at in ",\t;|" if not names.isdisjoint(name_key(cell.strip('" ')) for cell in first.split(at)))
+    return max(delimiters, key=first.count, default=None) if first.replace("\t", "").isprintable() else None
 
 
 class Records:
@@ -91,7 +91,8 @@ class Records:
         names: Sequence[Cell | None],
         nested: Iterable[str] = (),
     ) -> None:
-        self.name, self._offer = str(source) if isinstance(source, Path) else "the file", offer
+        self.name = str(source) if isinstance(source, Path) else "the file"
+        self._offer = offer
         self._expected = frozenset(name_key(name) for name in names if name is not None)
         self._ignored = frozenset(map(name_key, settings.ignore))
         # A text that begins with "Total" is no row of totals.
@@ -106,8 +107,8 @@ class Records:
         with self._discreetly():
             self._grid = self._read(source, nested)
         renamed = {source: key for key, source in self._sources.items()}
-        found = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
-        self._all = [renamed.get(key, "" if key in self._sources else key) for key in found]
+        file_keys = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
+        self._all = [renamed.get(key, "" if key in self._sources else key) for key in file_keys]
         strict = offer.strict if offer else None
         self.keys = [key for key in self._all if key not in self._ignored and (not strict or strict.shows(key))]
         """Of the columns that the job may use."""
@@ -157,11 +158,13 @@ class Records:
 
     def lacks(self, what: str, remedy: str) -> ColumnError:
         """Return the error for a missing column."""
-        found = f"it has {shortened([key[:40] for key in self.keys], 20)}"
+        available = f"it has {shortened([key[:40] for key in self.keys], 20)}"
         if not self.has_names:
-            _log.warning("%s: %s", self.name, found)
-            found = "the site's log lists those that it has"
-        return ColumnError(f"{self.name}: has no column {what}; {found}; {remedy}", f"its file has no column {what}")
+            _log.warning("%s: %s", self.name, available)
+            available = "the site's log lists those that it has"
+        return ColumnError(
+            f"{self.name}: has no column {what}; {available}; {remedy}", f"its file has no column {what}"
+        )
 
     def cells(self, keys: Sequence[str]) -> "_Cells | JsonLines":
         """Return a function from a row to its values in some columns. Only a table has them in memory."""
@@ -179,7 +182,8 @@ class Records:
         """Return the table without its content, and the label as a table would have it."""
         only = frozenset([] if label is None else [label])
         wanted = Wanted(only=only, categorical=only, ignored=self._ignored, allows_idle_rules=label is None)
-        wanted, grid = self._offer.limited(wanted) if self._offer else wanted, self._filled(label)
+        wanted = self._offer.limited(wanted) if self._offer else wanted
+        grid = self._filled(label)
         with self._discreetly():
             table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])
         if label is not None and table.columns[label].kind is not Kind.CATEGORY:
@@ -197,8 +201,9 @@ class Records:
     def groups(self, key: str) -> Array:
         """Return a hash of each row's patient; raise `ColumnError` if one has none."""
         cells = self._recoded_texts(key)
-        patients, given = list(map(value_key, cells)), self._settings.missing_values
-        gaps = {"", *(GAPS if given is None else map(value_key, given))}
+        patients = list(map(value_key, cells))
+        missing_values = self._settings.missing_values
+        gaps = {"", *(GAPS if missing_values is None else map(value_key, missing_values))}
         if (row := next((row for row, patient in enumerate(patients) if patient in gaps), None)) is not None:
             problem = f"no patient in column {key!r}, so it cannot be kept with the others; fill it in"
             raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
@@ -261,7 +266,8 @@ class Records:
             message = str(error)
             if _MAY_QUOTE.search(message):
                 _log.warning("%s: %s", self.name, message)
-                line = found[0] + " " if (found := re.match(r"line \d+", message)) else ""
+                line_match = re.match(r"line \d+", message)
+                line = f"{line_match[0]} " if line_match else ""
                 message = f"{line}cannot be read as a table or as JSONL; the site's log has the cause"
                 if f"has more than {MAX_CELL_BYTES:,} bytes; shorten" in str(error):
                     message = f"{line}has a cell of more than {MAX_CELL_BYTES:,} bytes; shorten it, or use JSONL"

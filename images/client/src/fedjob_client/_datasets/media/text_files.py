@@ -61,7 +61,8 @@ def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExample
     settings = read_parameters(TextsParameters, parameters, where="data.parameters", error=DataError)
     named = {role: name_key(name) for role, name in named_form(settings).items()}
     if isinstance(path, Path) and _has_plain_lines(path, settings, [*named.values()]):
-        return LazyExamples((found := _plain_lines(path, settings)).read, np.arange(found.table.rows))
+        listing = _plain_lines(path, settings)
+        return LazyExamples(listing.read, np.arange(listing.table.rows))
     records = Records(path, settings, None, [*named.values(), *USUAL_NAMES], ESSENTIAL)
     form = with_companions({role: key for role, key in named.items() if key in records.keys}, records.keys)
     if not form.keys() - {"answer"}:
@@ -88,8 +89,10 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
     group = None if settings.group is None else records.key(settings.group, "group")
     if label is not None and label in (*form.values(), group):
         raise SettingsError(f"data.parameters.label: column {label!r} is also the text or the group; name another")
-    for role in sorted(offer.chosen & form.keys() - {"answer", "messages"}) if offer else ():
-        _refuse_identifiers(records, form[role], role)
+    if offer:
+        checked_roles = form.keys() - {"answer", "messages"}
+        for role in sorted(offer.chosen & checked_roles):
+            _refuse_identifiers(records, form[role], role)
     read = Examples(records.cells([records.key(key, role) for role, key in form.items()]), form)
     keys, is_usable = _scan(read, records.rows, records.name, records.line_of, settings.max_characters)
     if len(empty := np.flatnonzero(~is_usable)):
@@ -138,18 +141,22 @@ def _scan(
     read: Iterable[Example], rows: int, name: str, line_of: Callable[[int], int], most: int
 ) -> tuple[Array, Array]:
     """Return the key of each example, and whether it can be learnt from."""
-    keys, is_usable = np.empty(rows, np.uint64), np.empty(rows, bool)
+    keys = np.empty(rows, np.uint64)
+    is_usable = np.empty(rows, bool)
     examples = iter(read)
     for row in range(rows):
         try:
             example = next(examples)
         except NoExampleError as error:
             raise ColumnError(f"{name}: line {line_of(row)} {error}", f"an example {error}") from None
-        if (size := sum(map(len, parts := parts_of(example)))) > most:
+        parts = parts_of(example)
+        size = sum(map(len, parts))
+        if size > most:
             limit = f"the limit is {most:,}; divide it, or raise data.parameters.maxCharacters"
-            found = f"{name}: line {line_of(row)} has {size:,} characters"
-            raise ColumnError(f"{found}, {limit}", f"an example has too many characters, {limit}")
-        keys[row], is_usable[row] = key_of("\0".join(parts).replace("\r\n", "\n")), teaches(example)
+            problem = f"{name}: line {line_of(row)} has {size:,} characters"
+            raise ColumnError(f"{problem}, {limit}", f"an example has too many characters, {limit}")
+        keys[row] = key_of("\0".join(parts).replace("\r\n", "\n"))
+        is_usable[row] = teaches(example)
     return keys, is_usable
 
 
@@ -170,7 +177,8 @@ def _plain_lines(path: Path, settings: TextsParameters) -> Listing:
         lines = Lines(in_utf8(path, settings.encoding))
         if not (rows := sum(1 for _ in lines)):
             raise DataError("is empty; expected a text in each line")
-    line_of, notes = lines.numbers.__getitem__, ("each line is taken for a text (data.parameters.header)",)
+    line_of = lines.numbers.__getitem__
+    notes = ("each line is taken for a text (data.parameters.header)",)
     keys, is_usable = _scan(lines, rows, str(path), line_of, settings.max_characters)
     table = Table(source=str(path), rows=rows, columns={}, keys=(), has_header=True, notes=notes, line_of=line_of)
     return Listing(table=table, label=None, read=lines, keys=keys, groups=None, is_usable=is_usable)

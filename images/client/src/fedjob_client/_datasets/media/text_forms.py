@@ -50,8 +50,8 @@ def named_form(settings: TextsParameters) -> dict[str, Cell]:
     roles = ("text", "prompt", "answer", "messages")
     named = {role: name for role in roles if (name := getattr(settings, role)) is not None}
     if set(named) not in (set(), {"text"}, {"prompt", "answer"}, {"messages"}):
-        found = " and ".join(named)
-        raise SettingsError(f"data.parameters: has {found}; name either text, or prompt and answer, or messages")
+        listed = " and ".join(named)
+        raise SettingsError(f"data.parameters: has {listed}; name either text, or prompt and answer, or messages")
     if settings.label is not None and named and "text" not in named:
         raise SettingsError(f"data.parameters: a label goes with text, not with {' and '.join(named)}; remove one")
     return named

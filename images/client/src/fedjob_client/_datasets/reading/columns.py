@@ -53,13 +53,16 @@ class Columns:
     """The columns of a grid. ``remedy`` replaces the advice for a word among numbers."""
 
     def __init__(self, grid: Grid, settings: FileFormat, notes: list[str], remedy: str = "") -> None:
-        self._grid, self._notes, self._remedy = grid, notes, remedy
+        self._grid = grid
+        self._notes = notes
+        self._remedy = remedy
         self._numerals = Numerals(grid, settings, notes)
         self._gaps = None if settings.missing_values is None else frozenset(map(value_key, settings.missing_values))
 
     def read(self, place: int, kind: Kind | None = None) -> Column:
         """Return a column as numbers, as a category, or as the kind that it shows; raise `DataError`."""
-        name, facts = self._grid.name(place), self._grid.facts_of(place)
+        name = self._grid.name(place)
+        facts = self._grid.facts_of(place)
         blank = np.broadcast_to(np.nan, self._grid.rows)
         column = Column(key=name_key(name), name=name, kind=Kind.EMPTY, values=blank, title=spelling(facts.title))
         self._check_formulas(place)
@@ -86,7 +89,8 @@ class Columns:
     def groups(self, place: int) -> Array:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
         self._check_formulas(place)
-        cells, gaps = self._grid.columns[place], GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
+        cells = self._grid.columns[place]
+        gaps = GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
         if self._gaps is None and (codes := _runs(cells)) is not None:
             return codes
         texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
@@ -103,10 +107,7 @@ class Columns:
     def texts(self, place: int) -> list[str]:
         """Return the cells as they are written, so that 007 stays 007."""
         self._check_formulas(place)
-        return [
-            "" if cell is None else f"{cell:.0f}" if isinstance(cell, float) and cell.is_integer() else str(cell)
-            for cell in self._grid.columns[place].to_pylist()
-        ]
+        return [_as_written(cell) for cell in self._grid.columns[place].to_pylist()]
 
     def patients(self, place: int) -> Array | None:
         """Return `groups` of a column if it seems to identify patients."""
@@ -115,7 +116,8 @@ class Columns:
         if fewest is None or grid.facts_of(place).has_uncalculated:
             return None
         codes = self.groups(place)
-        different, sample = codes.max() + 1, distinct(grid.columns[place][:MAX_LEVELS])[0].to_pylist()
+        different = codes.max() + 1
+        sample = distinct(grid.columns[place][:MAX_LEVELS])[0].to_pylist()
         # A few words that repeat, such as the subjects of a school, are a category.
         are_codes = 2 * sum(any(map(str.isdigit, text)) for text in sample) > len(sample) or 10 * different > grid.rows
         return codes if different >= fewest and are_codes else None
@@ -135,7 +137,8 @@ class Columns:
             raise self._grid.refusal(row, place, f"is a formula without a saved result; {remedy}")
 
     def _no_number(self, row: int, place: int) -> DataError:
-        grid, cell = self._grid, str(self._grid.columns[place][row].as_py()).strip()[:40]
+        grid = self._grid
+        cell = str(self._grid.columns[place][row].as_py()).strip()[:40]
         if re.match(r"[<≤]=? *[-+.,]*\d", cell):
             rule = f"{grid.advice(place, 'below: Half')} for half the limit (or Limit, Sqrt2, Zero, Missing)"
         elif re.match(r"[>≥]=? *[-+.,]*\d", cell):
@@ -220,6 +223,14 @@ class Columns:
         return int((codes == first).argmax())
 
 
+def _as_written(cell: object) -> str:
+    if cell is None:
+        return ""
+    if isinstance(cell, float) and cell.is_integer():
+        return f"{cell:.0f}"
+    return str(cell)
+
+
 def _runs(cells: Arrow) -> Array | None:
     """Return the groups of whole numbers that ascend, as most identifiers do, without hashing them."""
     if not cells.null_count and (not is_text(cells) or pc.all(pc.ascii_is_decimal(cells)).as_py()):
@@ -246,5 +257,5 @@ def _are_measurements(texts: Arrow, counts: Array, sample: Sequence[str]) -> boo
     numerals = are_numerals(texts) & (counts > 0)
     if 2 * counts[numerals].sum() > counts.sum() or numerals.sum() > max(5, len(texts) / 2):
         return True
-    units = [found[1] for found in map(_WITH_UNIT.fullmatch, sample) if found]
+    units = [match[1] for match in map(_WITH_UNIT.fullmatch, sample) if match]
     return len(units) > max(10, 0.8 * len(sample)) and len(set(units)) <= 2

@@ -80,7 +80,7 @@ def _iso_days(texts: Arrow) -> Array | None:
 
 
 def _are_from_excel(cells: list[str]) -> bool:
-    """Other programs will not reach 30,000 before 2042."""
+    """Return whether numbers are Excel's serial dates. Those of other programs stay below 30,000 until 2042."""
     numbers = [float(cell.replace(",", ".")) for cell in cells if _SERIAL.fullmatch(cell)]
     return bool(numbers) and min(numbers) > 10_000 and 30_000 < max(numbers) < 60_000
 
@@ -100,8 +100,8 @@ def _problem(grid: Grid, place: int, cell: str, rule: ColumnRule) -> str:
 def _parts(text: str, order: str | None = None) -> tuple[str, ...] | None:
     if text.isdecimal() and order in {"DMY", "MDY"} and len(text) in {7, 8}:
         return text[:-6], text[-6:-4], text[-4:]
-    found = re.fullmatch(r"((?:19|20)\d\d)(\d\d)(\d\d)", text) or _PARTS.fullmatch(text)
-    return found.groups() if found else None
+    match = re.fullmatch(r"((?:19|20)\d\d)(\d\d)(\d\d)", text) or _PARTS.fullmatch(text)
+    return match.groups() if match else None
 
 
 def _days(cell: str, order: str, rule: ColumnRule) -> float:
@@ -112,7 +112,10 @@ def _days(cell: str, order: str, rule: ColumnRule) -> float:
     clock = _CLOCK.search(cell)
     if not (parts := _parts(cell[: clock.start()] if clock else cell, rule.dates)):
         return np.nan
-    order = "MDY" if parts[0].isalpha() else "YMD" if len(parts[0]) == 4 else order
+    if parts[0].isalpha():
+        order = "MDY"
+    elif len(parts[0]) == 4:
+        order = "YMD"
     year, month, day = (parts[order.index(letter)] for letter in "YMD")
     month = next((str(at) for at, name in enumerate(_MONTHS, 1) if month.isalpha() and re.match(name, month)), month)
     if len(year) == 2 and rule.last_year:

@@ -39,7 +39,8 @@ class _Text:
 
     def rows(self, first: int = 1) -> Iterator[Row]:
         """Yield the rows from a line on, except lines without any character."""
-        has_ended, line = False, first
+        has_ended = False
+        line = first
 
         def lines() -> Iterator[str]:
             nonlocal has_ended
@@ -69,7 +70,8 @@ class _Text:
         for row in self.rows():
             if text := "".join(row.cells).strip():
                 yield row
-                count, size = count + (row.line > header), size + len(text)
+                count = count + (row.line > header)
+                size = size + len(text)
                 if count >= SAMPLE_ROWS or (count >= 10 and size > _SAMPLE_CHARACTERS):
                     return
 
@@ -78,9 +80,11 @@ def read_delimited(
     content: bytes, settings: FileFormat, expected: frozenset[str], notes: list[str], *, allows_short_rows: bool = False
 ) -> Grid:
     """Return the cells of a text file; raise `DataError`."""
-    content, delimiter = as_utf8(content, settings.encoding, notes), settings.delimiter
+    content = as_utf8(content, settings.encoding, notes)
+    delimiter = settings.delimiter
     if hint := _HINT.match(content):
-        content, delimiter = content[hint.end() :], delimiter or hint[1].decode()
+        content = content[hint.end() :]
+        delimiter = delimiter or hint[1].decode()
     if delimiter is None:
         delimiter = _guess_delimiter(content, settings.header or 0)
         if delimiter != ",":
@@ -89,7 +93,8 @@ def read_delimited(
         raise DataError(f"data.parameters.delimiter: {delimiter!r} cannot separate cells; leave it out")
     text = _Text(content, delimiter)
     layout = find_layout(list(text.sample(settings.header or 0)), settings, expected, notes)
-    columns, first = _columns(text, layout, allows_short_rows=allows_short_rows), layout.body[0].line
+    columns = _columns(text, layout, allows_short_rows=allows_short_rows)
+    first = layout.body[0].line
     return Grid(
         names=layout.names and _fitted(layout.names, len(columns)),
         columns=columns,
@@ -144,7 +149,8 @@ def _used(cells: Sequence[str]) -> int:
 
 
 def _columns(text: _Text, layout: Layout, *, allows_short_rows: bool) -> list[Arrow]:
-    first, (width, _) = layout.body[0].line, _usual_width(layout.body)
+    first = layout.body[0].line
+    width, _ = _usual_width(layout.body)
     if allows_short_rows and not layout.names:
         width = max(len(row.cells) for row in layout.body)
     fewest, most = (_used(layout.names), len(layout.names)) if layout.names else (width, width)
@@ -161,7 +167,8 @@ def _columns(text: _Text, layout: Layout, *, allows_short_rows: bool) -> list[Ar
             columns = _parse(memoryview(text.content)[start:], text.delimiter, width, block, has_quotes=has_quotes)
             if all(cells.unique().to_pylist() == [""] for cells in columns[most:]):
                 return columns[:most]
-    evened, fewest = io.StringIO(), 0 if allows_short_rows else fewest
+    evened = io.StringIO()
+    fewest = 0 if allows_short_rows else fewest
     writer = csv.writer(evened)
     for line, cells in text.rows(first):
         if len(cells) != most and (used := _used(cells)) and (used > most or len(cells) < fewest):
@@ -171,13 +178,13 @@ def _columns(text: _Text, layout: Layout, *, allows_short_rows: bool) -> list[Ar
 
 
 def _wrong_width(line: int, cells: Sequence[str], layout: Layout, width: int, delimiter: str) -> str:
-    found = f"line {line} has {len(cells)} cells, but {'the header has' if layout.names else 'most lines have'} {width}"
+    fault = f"line {line} has {len(cells)} cells, but {'the header has' if layout.names else 'most lines have'} {width}"
     place = min(len(cells), width - 1)
     column = repr(layout.names[place].strip()[:40]) if layout.names else place
     if len(cells) < width:
-        return f"{found}: it ends before column {column}; write an empty cell for each gap, or delete the line"
+        return f"{fault}: it ends before column {column}; write an empty cell for each gap, or delete the line"
     remedy = f"put cells that contain {delimiter!r} in quotes, or name all columns"
-    return f"{found}: it goes on after column {column}; {remedy}"
+    return f"{fault}: it goes on after column {column}; {remedy}"
 
 
 def _parse(content: memoryview, delimiter: str, width: int, block: int, *, has_quotes: bool) -> list[Arrow]:

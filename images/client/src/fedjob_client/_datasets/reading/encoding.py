@@ -45,7 +45,8 @@ def as_utf8(content: bytes, encoding: str | None, notes: list[str]) -> bytes:
 
 def _guess(content: bytes) -> str:
     start = content[:_START]
-    even, odd = start[::2].count(0), start[1::2].count(0)
+    even = start[::2].count(0)
+    odd = start[1::2].count(0)
     if abs(even - odd) > len(start) / 4:
         return "UTF-16-BE" if even > odd else "UTF-16-LE"
     if _CONTROL.search(start):

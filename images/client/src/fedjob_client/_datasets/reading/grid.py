@@ -129,20 +129,23 @@ def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
     """Drop empty rows and margins, and apply ``columns``; raise `DataError` for cells that are no data."""
     check_limit(grid.rows, MAX_ROWS, "rows", "divide it")
     grid = _without_empty_rows(grid)
-    names, given = grid.names, settings.columns
+    names = grid.names
+    declared = settings.columns
     used = [place for place, cells in enumerate(grid.columns) if (names and names[place].strip()) or _has_values(cells)]
     if names is None:
-        end = max(used[-1] + 1, min(len(given or ()), len(grid.columns)))
-        used = list(range(0 if end == len(given or ()) else used[0], end))
+        end = max(used[-1] + 1, min(len(declared or ()), len(grid.columns)))
+        used = list(range(0 if end == len(declared or ()) else used[0], end))
     grid = replace(grid, names=names and [names[at] for at in used], columns=[grid.columns[at] for at in used])
     facts = {place: grid.facts[at] for place, at in enumerate(used) if at in grid.facts}
     grid = replace(grid, names_in_file=grid.names, facts=facts)
-    if given is not None and names is not None and settings.header is None:
+    if declared is not None and names is not None and settings.header is None:
         notes.append("the file has a header, which is used instead of data.parameters.columns (data.parameters.header)")
-    elif given is not None:
-        if len(given) != len(used):
-            raise DataError(f"has {len(used)} columns, but data.parameters.columns names {len(given)}; name them all")
-        grid = replace(grid, names=[name_key(name) if isinstance(name, bool) else str(name) for name in given])
+    elif declared is not None:
+        if len(declared) != len(used):
+            raise DataError(
+                f"has {len(used)} columns, but data.parameters.columns names {len(declared)}; name them all"
+            )
+        grid = replace(grid, names=[name_key(name) if isinstance(name, bool) else str(name) for name in declared])
     _check_cells(grid)
     return grid
 
@@ -159,7 +162,8 @@ def _without_empty_rows(grid: Grid) -> Grid:
             return grid
     if not filled.any():
         raise DataError("has no example: all cells are empty")
-    rows, mask = np.flatnonzero(filled), pa.array(filled)
+    rows = np.flatnonzero(filled)
+    mask = pa.array(filled)
     columns = [cells.filter(mask) for cells in grid.columns]
     line_of = grid.line_of  # the table keeps it, and must not keep the cells
     return replace(grid, columns=columns, line_of=lambda row: line_of(int(rows[row])))

@@ -45,15 +45,16 @@ def find_layout(sample: Sequence[Row], settings: FileFormat, expected: frozenset
     if not sample:
         raise DataError("is empty; expected a table")
     if settings.header is None:
-        given = frozenset(map(name_key, settings.columns or ()))
+        declared_keys = frozenset(map(name_key, settings.columns or ()))
         gaps = GAPS | GAPS_AMONG_NUMBERS | {folded(str(cell)) for cell in settings.missing_values or ()}
-        start, has_header = _guess(sample, expected | given, gaps)
+        start, has_header = _guess(sample, expected | declared_keys, gaps)
         if start:
             notes.append(f"the lines above line {sample[start].line} are taken for a title (data.parameters.header)")
-        if not has_header and not given:
+        if not has_header and not declared_keys:
             notes.append("no header was found, so the columns are numbered from 0 (data.parameters.header)")
     else:
-        lines, has_header = [row.line for row in sample], settings.header > 0
+        lines = [row.line for row in sample]
+        has_header = settings.header > 0
         if has_header and settings.header not in lines:
             raise DataError(f"line {settings.header} is empty; set data.parameters.header to the line with the names")
         start = lines.index(settings.header) if has_header else 0
@@ -68,7 +69,8 @@ def _guess(sample: Sequence[Row], expected: frozenset[str], gaps: frozenset[str]
     places = [place for place in range(width) if not _EDGE <= place < width - _EDGE]
     rows = [[folded(row.cells[place]) if place < len(row.cells) else "" for place in places] for row in sample]
     words = {key for key in expected if not NUMERAL.fullmatch(key)}
-    header, widest = None, 0
+    header = None
+    widest = 0
     for position, row in enumerate(rows[:MAX_TITLE_ROWS]):
         cells = sample[position].cells
         if row[0].startswith("#") and position + 1 < len(rows) and len(cells) != width:
@@ -109,7 +111,9 @@ def _has_names(row: list[str], below: list[list[str]], gaps: frozenset[str], *, 
     if not is_named and _has_measurements(row):
         return False  # a stray word does not make them names, which would leave the site
     below = [other for other in below if other != row]
-    has_numbers, recurring, symbols = any(map(NUMERAL.fullmatch, row)), 0, 0
+    has_numbers = any(map(NUMERAL.fullmatch, row))
+    recurring = 0
+    symbols = 0
     for place, cell in enumerate(row):
         column = [other[place] for other in below if other[place] and other[place] not in gaps]
         if cell in column:

@@ -8,7 +8,7 @@ A `Grid` is the file's raw cells, and a *place* is a column's position. This mod
 """
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -24,7 +24,7 @@ from fedjob_client._datasets.reading.terms import MAX_LISTED
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
 
-_WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text"}
+_IDENTIFYING_CONTENTS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text"}
 
 _log = logging.getLogger(__name__)
 
@@ -32,34 +32,52 @@ _log = logging.getLogger(__name__)
 def refuse_identifying(
     grid: Grid, places: Iterable[int], form: FileFormat, wanted: Wanted, lists: Sequence[str]
 ) -> None:
-    """Raise `RefusedError` if a column identifies rows, unless the site has named it in one of its ``lists``."""
+    """Raise `RefusedError` if one of some columns has identifiers, dates or free text, and is not released.
+
+    ``lists`` are the fields of the policy that can release a column, for the error's advice.
+    """
     if wanted.released is None:
         return
-    own = grid if wanted.trusts_names else replace(grid, names=grid.names_in_file)
-    views = [Columns(each, form, []) for each in ([grid] if own is grid else [own, grid])]
+    if wanted.trusts_names:
+        site_grid = grid
+        readers = [Columns(grid, form, [])]
+    else:
+        # The job has renamed the columns. Names affect the kind, so a column has to pass under both of its names.
+        site_grid = replace(grid, names=grid.names_in_file)
+        readers = [Columns(site_grid, form, []), Columns(grid, form, [])]
     for place in places:
-        if place in wanted.released or name_key(own.name(place)) in wanted.released:
+        if _is_released(site_grid, place, wanted.released):
             continue
-        for view in views:
-            if words := _WORDS.get(_shown_kind(view, grid, place, wanted)):
+        for reader in readers:
+            kind = _inferred_kind(reader, grid, place, wanted)
+            if kind in _IDENTIFYING_CONTENTS:
+                content = _IDENTIFYING_CONTENTS[kind]
                 raise RefusedError(
-                    f"data: column {grid.name(place)!r} has {words}, which a job cannot use; leave it out, or, if it "
+                    f"data: column {grid.name(place)!r} has {content}, which a job cannot use; leave it out, or, if it "
                     f"has none, name it in {' or '.join(lists)} in the site's policy"
                 )
 
 
 def with_names_as_identifiers(grid: Grid, places: Iterable[int], form: FileFormat, wanted: Wanted) -> Grid:
-    """Return a member's grid in which those of some categories that the catalogue would withhold are identifiers."""
+    """Mark those of some columns as identifiers that seem to name patients, and return the new grid.
+
+    With several rows for each patient, names repeat, and would otherwise pass for a category.
+    """
     if wanted.released is None:
         return grid
-    cells = Columns(grid, form, [])
-    undeclared = [at for at in places if at not in wanted.released and name_key(grid.name(at)) not in wanted.released]
-    columns = _usable(cells, (place for place in undeclared if is_text(grid.columns[place])))
-    suspects = set()
-    if grid.patients is None and any(len(column.levels) > MAX_LISTED for column in columns.values()):
-        suspects = stand_ins({column.key: column for column in _usable(cells, range(len(grid.columns))).values()})
-    for place, column in columns.items():
-        if identifies_patients(column, is_stand_in=column.key in suspects):
+    reader = Columns(grid, form, [])
+    unreleased = [place for place in places if not _is_released(grid, place, wanted.released)]
+    text_places = [place for place in unreleased if is_text(grid.columns[place])]
+    candidates = _usable_columns(reader, text_places)
+
+    stand_in_keys = set()
+    has_large_category = any(len(column.levels) > MAX_LISTED for column in candidates.values())
+    if grid.patients is None and has_large_category:
+        all_columns = _usable_columns(reader, range(len(grid.columns)))
+        stand_in_keys = stand_ins({column.key: column for column in all_columns.values()})
+
+    for place, column in candidates.items():
+        if identifies_patients(column, is_stand_in=column.key in stand_in_keys):
             _log.warning(
                 "column %r seems to identify patients; if not, list it in the policy's categorical", column.key
             )
@@ -67,18 +85,28 @@ def with_names_as_identifiers(grid: Grid, places: Iterable[int], form: FileForma
     return grid
 
 
-def _usable(cells: Columns, places: Iterable[int]) -> dict[int, Column]:
+def _is_released(grid: Grid, place: int, released: Collection[str | int]) -> bool:
+    """Return whether the site's policy names a column, by its position or by its name."""
+    return place in released or name_key(grid.name(place)) in released
+
+
+def _usable_columns(reader: Columns, places: Iterable[int]) -> dict[int, Column]:
+    """Read some columns, and return those with numbers or categories, by position."""
     columns = {}
     for place in places:
-        with suppress(DataError):  # a job that reads this column reports it
-            columns[place] = cells.read(place)
-    return {place: column for place, column in columns.items() if column.kind in (Kind.NUMBER, Kind.CATEGORY)}
+        try:
+            column = reader.read(place)
+        except DataError:  # a job that reads this column reports it
+            continue
+        if column.kind in (Kind.NUMBER, Kind.CATEGORY):
+            columns[place] = column
+    return columns
 
 
-def _shown_kind(columns: Columns, grid: Grid, place: int, wanted: Wanted) -> Kind:
+def _inferred_kind(reader: Columns, grid: Grid, place: int, wanted: Wanted) -> Kind:
     """Return the kind that a column has without the job's settings."""
     with suppress(DataError):  # it mixes numbers and words
-        return columns.read(place).kind
+        return reader.read(place).kind
     if name_key(grid.name(place)) not in wanted.categorical:
         return Kind.NUMBER  # reading it will name the wrong cell
     texts, _ = distinct(grid.columns[place])

@@ -17,6 +17,6 @@ GAPS: Final = frozenset(
     | {"missing", "k.a.", "#n/a", "#na", "#nv", "#null!", "#div/0!", "#value!", "#num!", "#ref!"}
 )
 _TAGGED_GAPS: Final = frozenset(f".{letter}" for letter in f"{ascii_lowercase}_")
-"""As Stata and SAS write them."""
+"""The missing values ``.a`` to ``.z`` and ``._`` of Stata and SAS."""
 GAPS_AMONG_NUMBERS: Final = frozenset({"none", "unknown", "unk", "nd", "n.d.", "not available"}) | _TAGGED_GAPS
-"""Among words these are answers."""
+"""Further spellings that mean a missing value only among numbers. In a category they are answers."""

@@ -54,7 +54,11 @@ def _words(name: str) -> str:
 def _fewest_patients(name: str) -> int | None:
     """Return the different values with which a column of this name identifies patients, however often they repeat."""
     words = _words(name)
-    return 2 if _PATIENT.fullmatch(words) else 10 if _MAYBE_PATIENT.fullmatch(words) else None
+    if _PATIENT.fullmatch(words):
+        return 2
+    if _MAYBE_PATIENT.fullmatch(words):
+        return 10
+    return None
 
 
 def _is_patient_index(name: str) -> bool:
@@ -64,7 +68,8 @@ def _is_patient_index(name: str) -> bool:
 def kind_of_numbers(name: str, values: Array, *, is_first: bool, patients: Array | None = None) -> Kind:
     """Judge a column of numbers, of which some are not NaN."""
     words = _words(name)
-    is_named, may_be = _IDENTIFIER.fullmatch(words), _MAYBE_IDENTIFIER.fullmatch(words)
+    is_named = _IDENTIFIER.fullmatch(words)
+    may_be = _MAYBE_IDENTIFIER.fullmatch(words)
     if _DATED.fullmatch(words) and np.nanmin(values) > 10_000:  # 20240131, or days or seconds since an epoch
         return Kind.DATE
     if _OCCASION.fullmatch(words) and np.nanmin(values) > 30_000 and np.nanmax(values) < 55_000:  # days in Excel

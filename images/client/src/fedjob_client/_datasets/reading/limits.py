@@ -8,14 +8,14 @@ from typing import Final
 from fedjob_client.errors import DataError
 
 MAX_FILE_BYTES: Final = 4 << 30
-"""Also of a parquet file once it is unpacked."""
+"""The largest file, also after gzip or parquet is unpacked."""
 MAX_WORKBOOK_BYTES: Final = 1 << 30
-"""Unpacked."""
+"""The largest workbook, after it is unpacked."""
 MAX_SHEET_CELLS: Final = 50_000_000
 MAX_PARQUET_CELLS: Final = 500_000_000
 MAX_ROWS: Final = 200_000_000
 MAX_FILE_COLUMNS: Final = 1 << 19
-"""A row may be an image."""
+"""The most columns of a file. A row may hold the pixels of an image."""
 MAX_LINE_BYTES: Final = 16 << 20
 MAX_CELL_BYTES: Final = 1 << 17
 

@@ -54,19 +54,23 @@ def without_margins(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
     units = _units(grid) if grid.header and settings.subheader != 0 else {}
     for place, unit in units.items():
         grid = grid.changed(place, title=grid.facts_of(place).title or unit)
-    if first := settings.subheader or int(bool(units)):
-        found = (
+    first = settings.subheader or int(bool(units))
+    if first:
+        note = (
             "the row below the names is taken for units"
             if units and first == 1
             else "rows below the names are left out"
         )
-        notes.append(f"{found} (data.parameters.subheader)")
+        notes.append(f"{note} (data.parameters.subheader)")
     if first + (settings.footer or 0) >= grid.rows:
         raise DataError("has no example between data.parameters.subheader and footer; lower them")
     grid = _rows(grid, first, grid.rows)
-    if closing := _Ending(grid).closing_rows() if settings.footer is None else settings.footer:
-        found = "the last row is" if closing == 1 else f"the last {closing} rows are"
-        notes.append(f"{found} left out as totals or the like (data.parameters.footer)")
+    closing = settings.footer
+    if closing is None:
+        closing = _Ending(grid).closing_rows()
+    if closing:
+        note = "the last row is" if closing == 1 else f"the last {closing} rows are"
+        notes.append(f"{note} left out as totals or the like (data.parameters.footer)")
     return _rows(grid, 0, grid.rows - closing)
 
 
@@ -85,7 +89,8 @@ def _texts(grid: Grid, place: int, start: int, end: int) -> list[str]:
 
 def _units(grid: Grid) -> dict[int, str]:
     """Return the units by column, if the first row has them above numbers, and no value."""
-    units, others = {}, 0
+    units = {}
+    others = 0
     for place, cells in enumerate(grid.columns):
         first, *below = _texts(grid, place, 0, _SAMPLE_ROWS)
         if first and (_NUMBER.match(first) or first in below):
@@ -119,13 +124,16 @@ class _Ending:
     """The last rows of a grid, counted backwards from -1. Whole columns are read only to confirm a suspicion."""
 
     def __init__(self, grid: Grid) -> None:
-        self._grid, self._values = grid, dict[int, Array]()
+        self._grid = grid
+        self._values = dict[int, Array]()
         places = range(min(len(grid.columns), _SAMPLE_COLUMNS))
         self._columns = [_texts(grid, place, max(0, grid.rows - _SAMPLE_ROWS), grid.rows) for place in places]
 
     def closing_rows(self) -> int:
         """Return the number of rows whose labels and figures both show that they are totals."""
-        grid, most, run = self._grid, min(_MAX_CLOSING, self._grid.rows - 2), 0
+        grid = self._grid
+        most = min(_MAX_CLOSING, self._grid.rows - 2)
+        run = 0
         while run < most and (self._label(-run - 1) or self._is_remark(-run - 1)):
             run += 1
         for row in range(-most, 0):
@@ -159,7 +167,8 @@ class _Ending:
     def _label(self, row: int) -> str:
         """Return the first cell of a row if it names a statistic, and no earlier row has it."""
         place, text = min(self._cells(row).items(), default=(0, ""))
-        label, cells = re.sub(r" ?[(±].*", "", text).rstrip(":.= "), self._grid.columns[place]
+        label = re.sub(r" ?[(±].*", "", text).rstrip(":.= ")
+        cells = self._grid.columns[place]
         is_known = any(re.fullmatch(pattern, label) for pattern in _FIGURES)
         return label if is_known and pc.index(cells, cells[row]).as_py() == self._grid.rows + row else ""
 
@@ -179,12 +188,13 @@ class _Ending:
 
     def _matches(self, row: int, figures: Callable[[Array], Sequence[Any]]) -> set[int]:
         """Return the columns in which a row has a figure of the rows above it, if most have."""
-        numbers, found = self._numbers(row), set()
+        numbers = self._numbers(row)
+        matching = set()
         for place, text in numbers.items():
             values = self._above(place, row)
             if len(values) >= _MIN_ROWS and any(_equals(text, figure) for figure in figures(values)):
-                found.add(place)
-        return found if 2 * len(found) > len(numbers) else set()
+                matching.add(place)
+        return matching if 2 * len(matching) > len(numbers) else set()
 
     def _is_ordinary(self, row: int) -> bool:
         return all(_number(text) in self._above(place, row) for place, text in self._numbers(row).items())
@@ -200,7 +210,10 @@ class _Ending:
         """Return whether a row has sums or means, whatever its label. Some must be unlike any value above them."""
         if self._has_category(row):
             return False
-        cells, numbers, large, fine = self._cells(row), self._numbers(row), set(), set()
+        cells = self._cells(row)
+        numbers = self._numbers(row)
+        large = set()
+        fine = set()
         is_short = any(
             all(column[:row]) and at not in numbers and (at not in cells or _NUMBER.match(column[0]))
             for at, column in enumerate(self._columns)

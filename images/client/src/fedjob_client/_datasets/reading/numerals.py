@@ -59,15 +59,17 @@ class Numerals:
     """The numbers of a file. A column that does not show its decimal mark follows the others."""
 
     def __init__(self, grid: Grid, settings: FileFormat, notes: list[str]) -> None:
-        self._grid, self._decimal, self._notes = grid, settings.decimal, notes
-        given = settings.missing_values
+        self._grid = grid
+        self._decimal = settings.decimal
+        self._notes = notes
+        missing_values = settings.missing_values
         self._gaps = (
             GAPS | GAPS_AMONG_NUMBERS
-            if given is None
-            else {fold(str(cell)) for cell in given for fold in (folded, str.lower)}
+            if missing_values is None
+            else {fold(str(cell)) for cell in missing_values for fold in (folded, str.lower)}
         )
         self._codes = [float(key) for key in self._gaps if re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", key)]
-        self._guesses_gaps = given is None
+        self._guesses_gaps = missing_values is None
 
     def read(self, place: int) -> Array | None:
         """Return a column with NaN for gaps, or ``None`` if it has words; raise `DataError` if it is ambiguous."""
@@ -161,7 +163,8 @@ class Numerals:
         doubtful = _match(texts, _AMBIGUOUS)
         is_shown = not fits[_OTHER[mark]].all()
         if not is_shown and doubtful.any() and len(self._marks) == 1:
-            (mark,), is_shown = self._marks, True
+            (mark,) = self._marks
+            is_shown = True
         if is_shown:  # only 1,234.5 or 1,234,567 shows that 1,234 is a thousand and not a slip
             grouped = _match(texts, f"[{_OTHER[mark]}]")
             doubtful = doubtful & grouped & ~(grouped & ~doubtful).any()

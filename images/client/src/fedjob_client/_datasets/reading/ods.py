@@ -19,7 +19,8 @@ _CELLS: Final = frozenset({"table:table-cell", "table:covered-table-cell"})
 
 def scan_ods(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Markup], dict[str, bytes]]:
     """Return the markup by sheet, and the parts to replace; raise `DataError` if the sheets are too large."""
-    xml, scan = archive.read("content.xml"), _Scan(most_cells)
+    xml = archive.read("content.xml")
+    scan = _Scan(most_cells)
     scan.parser.Parse(xml, True)
     pieces = [xml[start:end] for start, end in pairwise([0, *scan.empty_runs, len(xml)])]
     compacted = b"".join([pieces[0], *(_REPEATED.sub(b"", piece, count=1) for piece in pieces[1:])])
@@ -33,23 +34,31 @@ def _count(attributes: dict[str, str], name: str) -> int:
 class _Scan:
     def __init__(self, most_cells: int) -> None:
         self.parser = expat.ParserCreate()
-        self.parser.StartElementHandler, self.parser.EndElementHandler = self._start, self._end
+        self.parser.StartElementHandler = self._start
+        self.parser.EndElementHandler = self._end
         self.markups: dict[str, Markup] = {}
         self.empty_runs: list[int] = []
         """Offsets of the empty rows that repeat; each is handed over as one row."""
-        self._room, self._markup, self._rows = most_cells, Markup(), list[int]()
+        self._room = most_cells
+        self._markup = Markup()
+        self._rows = list[int]()
         self._row = self._column = self._width = self._offset = 0
-        self._attributes, self._is_filled = dict[str, str](), False
+        self._attributes = dict[str, str]()
+        self._is_filled = False
 
     def _start(self, tag: str, attributes: dict[str, str]) -> None:
         if tag in _CELLS:
             self._cell(attributes)
         elif tag == "table:table-row":
-            self._attributes, self._offset = attributes, self.parser.CurrentByteIndex
-            self._column, self._is_filled = 0, False
+            self._attributes = attributes
+            self._offset = self.parser.CurrentByteIndex
+            self._column = 0
+            self._is_filled = False
         elif tag == "table:table":
             self._room -= len(self._rows) * self._width  # calamine holds all sheets at once
-            self._rows, self._row, self._width = [], 0, 0
+            self._rows = []
+            self._row = 0
+            self._width = 0
             self._markup = self.markups[attributes.get("table:name", "")] = Markup(rows=self._rows)
 
     def _cell(self, attributes: dict[str, str]) -> None:
@@ -57,8 +66,10 @@ class _Scan:
         self._column += _count(attributes, "columns-repeated")
         has_value = any(name.startswith("office:") for name in attributes)
         if has_value or "table:formula" in attributes:
-            self._is_filled, self._width = True, max(self._width, self._column)
-            down, across = _count(attributes, "rows-spanned"), _count(attributes, "columns-spanned")
+            self._is_filled = True
+            self._width = max(self._width, self._column)
+            down = _count(attributes, "rows-spanned")
+            across = _count(attributes, "columns-spanned")
             if down * across > 1:
                 self._markup.merged.append((here, (here[0] + down - 1, here[1] + across - 1)))
             if not has_value:

@@ -31,7 +31,9 @@ def with_terms(grid: Grid, terms: Mapping[int, ColumnTerms]) -> Grid:
     """Return the grid with the policy's units and identifiers."""
     for place, stated in terms.items():
         facts = grid.facts_of(place)
-        if facts.former_name or (stated.unit and not facts.title):  # a title may repeat the file's name
+        is_renamed = bool(facts.former_name)  # its title may repeat the former name, which jobs must not learn
+        lacks_unit = bool(stated.unit) and not facts.title
+        if is_renamed or lacks_unit:
             grid = grid.changed(place, title=stated.unit or "")
         if stated.kind is Kind.IDENTIFIER:
             grid = grid.changed(place, kind=stated.kind)
@@ -39,34 +41,47 @@ def with_terms(grid: Grid, terms: Mapping[int, ColumnTerms]) -> Grid:
 
 
 def as_stated(cells: Columns, place: int, terms: ColumnTerms, *, is_released: bool) -> Column:
-    """Read a column without a job's settings. A stated kind does not make identifiers usable. Raises `DataError`."""
+    """Read a column as the kind that the policy states, whatever a job asks for; raise `DataError` if that fails.
+
+    A column that looks like identifiers, dates or free text keeps that kind, unless it is released.
+    """
     if terms.kind not in (Kind.NUMBER, Kind.CATEGORY):
         return cells.read(place)
     try:
         column = cells.read(place)
     except DataError:  # codes such as 1, 2 and 2a may be a category
         return cells.read(place, terms.kind)
-    is_settled = not is_released if column.kind in UNUSABLE else column.kind is terms.kind
-    return column if is_settled else cells.read(place, terms.kind)
+    if column.kind is terms.kind:
+        return column
+    if column.kind in UNUSABLE and not is_released:
+        return column
+    return cells.read(place, terms.kind)
 
 
 def value_counts(column: Column, patients: Array | None) -> dict[str, int]:
-    """Return the number of patients by the key of each value, in their order."""
-    is_category = column.kind is Kind.CATEGORY
-    is_filled = column.values >= 0 if is_category else ~np.isnan(column.values)
-    values = column.values[is_filled]
-    keys = column.levels if is_category else map(value_key, np.unique(values).tolist())
-    counts = patients_by_value(values, patients_of(patients, is_filled))
+    """Return the number of patients with each value of a column, by the value's key, in the order of the values."""
+    if column.kind is Kind.CATEGORY:
+        is_filled = column.values >= 0
+        keys = column.levels
+    else:
+        is_filled = ~np.isnan(column.values)
+        numbers = np.unique(column.values[is_filled]).tolist()
+        keys = tuple(value_key(number) for number in numbers)
+    counts = patients_by_value(column.values[is_filled], patients_of(patients, is_filled))
     return dict(zip(keys, counts.tolist(), strict=True))
 
 
 def contradiction(column: Column, terms: ColumnTerms, patients: Array | None) -> str | None:
-    """Say how a column differs from its terms. Only the site may read this."""
+    """Return how a column differs from its terms, if it does. The text may quote values, so it stays at the site."""
     if terms.kind and column.kind not in (terms.kind, Kind.EMPTY):
         return f"it has {CONTENTS[column.kind]}, not {CONTENTS[terms.kind]}"
-    if terms.categories and (others := terms.unlisted(value_counts(column, patients))):
-        return f"its categories lack {shortened([*map(repr, others)], 5)}"
-    return None
+    if not terms.categories:
+        return None
+    unlisted = terms.unlisted(value_counts(column, patients))
+    if not unlisted:
+        return None
+    quoted = [repr(value) for value in unlisted]
+    return f"its categories lack {shortened(quoted, 5)}"
 
 
 def check_terms(
@@ -74,7 +89,8 @@ def check_terms(
 ) -> None:
     """Raise `RefusedError` if a column differs from its terms. The answer is the same for every job."""
     try:
-        problem = contradiction(as_stated(cells, place, terms, is_released=is_released), terms, patients)
+        column = as_stated(cells, place, terms, is_released=is_released)
+        problem = contradiction(column, terms, patients)
     except DataError as error:
         problem = str(error)
     if problem:

@@ -63,7 +63,8 @@ def _unpacked(content: bytes, most_bytes: int) -> Arrow:
 def _check_prefixes(file: Any, groups: list[Any], most_bytes: int) -> None:
     """Measure texts that repeat the beginning of the one before. None is longer than its chunk."""
     chunks = [group.column(place) for group in groups for place in range(group.num_columns)]
-    chunks, size = [chunk for chunk in chunks if "DELTA_BYTE_ARRAY" in chunk.encodings], 0
+    chunks = [chunk for chunk in chunks if "DELTA_BYTE_ARRAY" in chunk.encodings]
+    size = 0
     if sum(chunk.total_uncompressed_size * chunk.num_values for chunk in chunks) <= most_bytes:
         return
     rows = max(1, most_bytes // max(chunk.total_uncompressed_size for chunk in chunks))

@@ -19,8 +19,9 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import Kind
 
 MAX_CODES: Final = 12
-"""Whole numbers with more values are measurements."""
+"""The most distinct values with which a column of numbers counts as codes, and not as measurements."""
 _ID_DIGITS: Final = 6
+"""The fewest digits of a number that looks like an id."""
 _NAME: Final = re.compile(rf"({_PERSON} ?)?((full|first|last|given|family|fore|sur|vor|nach) ?)?name|initials")
 _CONTACT: Final = re.compile(
     r"(.* )?(zip|post(al)? ?(code|cd)|postal|plz|postleitzahl|add?resse?|addr|street|(tele)?phone|telefon|e ?mail)"
@@ -42,7 +43,7 @@ _TITLED_NAME: Final = re.compile(r"((Dr|Prof|Mrs?|Ms)[. ]|(DR|PROF)\.) ?[^\W\d]\
 _SHORT_DATED: Final = re.compile(r"(.* )?(dt|dttm|datetime)")
 _BIRTH: Final = re.compile(r"(.* )?(born|birth ?(day|date|dt)?|dob|geboren|geburtstag)")
 _LARGEST_MEASURE: Final = 10_000
-"""Above a year of birth, and a weight at birth in grams."""
+"""A larger number may be a date. Years of birth, and weights at birth in grams, are smaller."""
 _SAMPLE_ROWS: Final = 300
 _SAMPLE_RUN: Final = 10
 
@@ -53,7 +54,7 @@ def has_names(column: Column) -> bool:
 
 
 def personal_content(column: Column) -> str | None:
-    """Return what a column of numbers or categories seems to have, if its name or its values are personal."""
+    """Return a phrase such as "dates of birth" if a column's name or values seem personal; otherwise ``None``."""
     words = _words(column.name)
     largest = np.fmax.reduce(column.values, initial=0)
     if has_names(column) or _has_other_names(column):
@@ -75,15 +76,19 @@ def are_compact_dates(numbers: Array) -> bool:
         years, rest = np.divmod(numbers // 10**time_digits, 10_000)
         months, days = np.divmod(rest, 100)
         are_dates = np.isin(years, range(1900, 2100)) & np.isin(months, range(1, 13)) & np.isin(days, range(1, 32))
-        if are_dates.mean() >= 0.9:  # the others may be codes for a gap
+        if are_dates.mean() >= 0.9:  # the others may be codes for a missing value
             return True
     return False
 
 
 def _has_dates(column: Column) -> bool:
-    numbers = np.unique(column.values[column.values > 0][:_SAMPLE_ROWS])
-    are_serial = _SHORT_DATED.fullmatch(_words(column.name)) and numbers.min() > _LARGEST_MEASURE
-    return bool(are_serial) or are_compact_dates(numbers)
+    """Return whether a column of numbers has dates: days since an epoch, or digits such as 20240131."""
+    positive = column.values[column.values > 0]
+    numbers = np.unique(positive[:_SAMPLE_ROWS])
+    is_named_as_date = _SHORT_DATED.fullmatch(_words(column.name))
+    if is_named_as_date and numbers.min() > _LARGEST_MEASURE:
+        return True
+    return are_compact_dates(numbers)
 
 
 def _has_other_names(column: Column) -> bool:
@@ -97,6 +102,7 @@ def _has_other_names(column: Column) -> bool:
 
 
 def _mostly_match(column: Column, pattern: re.Pattern[str]) -> bool:
+    """Return whether more than half of a category's distinct values match a pattern."""
     matches = sum(bool(pattern.fullmatch(text[:100])) for text in column.spellings)
     return 2 * matches > len(column.spellings)
 
@@ -116,48 +122,81 @@ def has_id_form(column: Column) -> bool:
 
 def second_ids(columns: Mapping[str, Column], patients: Array) -> set[str]:
     """Return the keys of the columns that give each of the known patients another long number."""
-    count = len(np.unique(patients))
-    numbers = {key: column.values for key, column in columns.items() if has_id_form(column)}
-    constant = (key for key, values in numbers.items() if _follow(patients, values[:, None]).all())
-    return {key for key in constant if len(np.unique(numbers[key])) == count}
+    patient_count = len(np.unique(patients))
+    keys = set()
+    for key, column in columns.items():
+        if not has_id_form(column):
+            continue
+        is_constant_per_patient = _are_determined_by(patients, column.values[:, None]).all()
+        if is_constant_per_patient and len(np.unique(column.values)) == patient_count:
+            keys.add(key)
+    return keys
 
 
 def stand_ins(columns: Mapping[str, Column]) -> set[str]:
-    """Return the keys of the columns whose values behave like patients with several rows, whatever their names.
+    """Return the keys of the columns that stand in for the id of patients with several rows, whatever their names.
 
-    Each value of such a column always comes with the same values in two or more other columns, of which one has nearly
-    as many values, as an age or a height does. A code and its label are only two columns, and so do not count.
+    Such a column *determines* others: rows that agree in it also agree in them. Here, ``ref`` determines age and sex::
+
+        ref  age  sex  pulse
+        A    61   f    70
+        A    61   f    82
+        B    47   m    70
+        B    47   m    66
+
+    It has to determine two or more columns, of which one has many values, as an age does. A code and its label are
+    only two columns, and so do not count, unless the code is a long number.
     """
     codes = {key: np.unique(column.values, return_inverse=True)[1] for key, column in columns.items()}
-    keys = [key for key in codes if codes[key].any()]
+    keys = [key for key in codes if codes[key].any()]  # without constant columns
     if len(keys) < 3:
         return set()
-    matrix = np.column_stack([codes[key] for key in keys])
-    sizes = matrix.max(axis=0) + 1
+    matrix = np.column_stack([codes[key] for key in keys])  # (rows, columns); each column's values count from 0
+    distinct_counts = matrix.max(axis=0) + 1
     sample = matrix[_sample_rows(len(matrix))]
     suspects = set()
     for place, key in enumerate(keys):
-        has_list = columns[key].kind is Kind.CATEGORY or sizes[place] <= MAX_CODES
-        may_be_id = has_id_form(columns[key])
-        if not (has_list or may_be_id) or not 3 <= sizes[place] <= len(matrix) / 3:
+        distinct_count = distinct_counts[place]
+        is_categorical = columns[key].kind is Kind.CATEGORY or distinct_count <= MAX_CODES
+        looks_like_id = has_id_form(columns[key])
+        if not (is_categorical or looks_like_id):
             continue
-        followers = np.flatnonzero(_follow(sample[:, place], sample) & (sizes <= sizes[place]))
-        followers = followers[followers != place]
-        followers = followers[_follow(matrix[:, place], matrix[:, followers])]
-        varied = followers[sizes[followers] > max(2, min(sizes[place] / 2, MAX_CODES))]
-        has_twin = may_be_id and (sizes[followers] == sizes[place]).any()
-        if has_twin or (len(followers) >= 2 and len(varied)):
-            suspects |= {key, *(keys[follower] for follower in varied if sizes[follower] <= MAX_CODES)}
+        has_repeated_values = 3 <= distinct_count <= len(matrix) / 3
+        if not has_repeated_values:
+            continue
+
+        determined = _determined_columns(place, matrix, sample, distinct_counts)
+        few_values = max(2, min(distinct_count / 2, MAX_CODES))
+        varied = determined[distinct_counts[determined] > few_values]
+        describes_people = len(determined) >= 2 and len(varied) > 0
+        has_one_to_one_partner = (distinct_counts[determined] == distinct_count).any()
+        if describes_people or (looks_like_id and has_one_to_one_partner):
+            suspects.add(key)
+            # With few patients, their ages would pass for codes, and be listed.
+            suspects.update(keys[other] for other in varied if distinct_counts[other] <= MAX_CODES)
     return suspects
 
 
+def _determined_columns(place: int, matrix: Array, sample: Array, distinct_counts: Array) -> Array:
+    """Return the positions of the other columns that one column determines. A sample of rows rules most out cheaply."""
+    is_possible = distinct_counts <= distinct_counts[place]
+    is_possible &= _are_determined_by(sample[:, place], sample)
+    is_possible[place] = False
+    candidates = np.flatnonzero(is_possible)
+    is_confirmed = _are_determined_by(matrix[:, place], matrix[:, candidates])
+    return np.asarray(candidates[is_confirmed])
+
+
 def _sample_rows(rows: int) -> Array:
-    """Return runs of rows from all parts of a file. They rule out most pairs of columns."""
-    starts = np.linspace(0, rows, _SAMPLE_ROWS // _SAMPLE_RUN, endpoint=False).astype(int)
-    return np.unique(np.minimum(starts[:, None] + np.arange(_SAMPLE_RUN), rows - 1))
+    """Return runs of consecutive rows from all parts of a file. A patient's rows are often neighbours."""
+    run_count = _SAMPLE_ROWS // _SAMPLE_RUN
+    starts = np.linspace(0, rows, run_count, endpoint=False).astype(int)
+    runs = starts[:, None] + np.arange(_SAMPLE_RUN)
+    return np.unique(np.minimum(runs, rows - 1))
 
 
-def _follow(leader: Array, others: Array) -> Array:
-    """Return for each of some columns whether it is constant among the rows with the same value of the leader."""
-    _, first_rows, groups = np.unique(leader, return_index=True, return_inverse=True)
-    return np.asarray((others == others[first_rows[groups]]).all(axis=0))
+def _are_determined_by(ids: Array, columns: Array) -> Array:
+    """Return for each column of ``(rows, columns)`` whether it is constant among the rows with the same id."""
+    _, first_row_of_id, id_of_row = np.unique(ids, return_index=True, return_inverse=True)
+    first_values = columns[first_row_of_id[id_of_row]]
+    return np.asarray((columns == first_values).all(axis=0))

@@ -92,9 +92,11 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     for key, place in places.items():
         if key in wanted.dates and columns[key].kind is Kind.DATE:
             columns[key] = replace(columns[key], days=cells.days(place))
-    if labelled := [
-        grid.name(at)[:30] for key, at in places.items() if grid.facts_of(at).is_labelled and columns[key].levels
-    ]:
+    labelled = []
+    for key, place in places.items():
+        if grid.facts_of(place).is_labelled and columns[key].levels:
+            labelled.append(grid.name(place)[:30])
+    if labelled:
         notes.append(
             f"value labels are read as words, in the order of the alphabet: {shortened(labelled, 5)} "
             "(data.parameters.reference; for the codes, recode: {NAME: {codes: true}})"

@@ -68,7 +68,8 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
     import pyreadstat  # noqa: PLC0415 - few jobs need it
 
     form = str(format_of(content))
-    program, options = _FORMATS[form][0], {} if form == "por" else {"encoding": encoding}
+    program = _FORMATS[form][0]
+    options = {} if form == "por" else {"encoding": encoding}
     if form == "xport" and len(re.findall(rb"HEADER RECORD\*{7}MEMB", content)) > 1:
         raise DataError("has several data sets; export the one to use alone")
 
@@ -94,7 +95,8 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
 
 
 def _columns(read: Callable[..., Any], metadata: Any, most_bytes: int) -> Iterator[tuple[str, Arrow]]:
-    names, row_bytes = metadata.column_names, sum(max(8, width) for width in metadata.variable_storage_width.values())
+    names = metadata.column_names
+    row_bytes = sum(max(8, width) for width in metadata.variable_storage_width.values())
     most_rows = min(most_bytes, 8 * MAX_PARQUET_CELLS) // max(row_bytes, 8)
     step = max(1, _BATCH_CELLS // (metadata.number_rows or 1))
     for start in range(0, len(names), step):
@@ -118,11 +120,11 @@ def _catalog(path: Path | None, encoding: str | None) -> dict[str, Any]:
     for file in filter(Path.is_file, map(Path, catalog_locations(str(path)))):
         try:
             with file.open("rb") as stream:
-                found = pyreadstat.read_sas7bcat(stream, encoding=encoding, output_format="dict")[1]
+                metadata = pyreadstat.read_sas7bcat(stream, encoding=encoding, output_format="dict")[1]
         except (pyreadstat.ReadstatError, pyreadstat.PyreadstatError, ValueError) as error:
             remedy = "move it away, and name the codes in data.parameters.recode"
             raise DataError(f"its catalogue {file.name} cannot be read ({one_line(error)}); {remedy}") from None
-        return {_format_name(name): labels for name, labels in found.value_labels.items()}
+        return {_format_name(name): labels for name, labels in metadata.value_labels.items()}
     return {}
 
 
@@ -143,8 +145,8 @@ def _described(
             cells = _written(days + SERIALS[program][0]) if meaning == "date" else cells
             return cells, replace(facts, kind=Kind.DATE)
     labels = metadata.variable_value_labels.get(name, {})
-    if program == "SAS" and not _SAS_OWN.fullmatch(own := _format_name(shown)):
-        labels = catalog.get(own, {})
+    if program == "SAS" and not _SAS_OWN.fullmatch(format_name := _format_name(shown)):
+        labels = catalog.get(format_name, {})
         note = "has a format that is in no catalogue beside the file, so its codes are used"
         facts = facts if labels else replace(facts, notes=(note,))
     return cells, replace(facts, labels={value_key(code): label for code, label in labels.items() if label.strip()})

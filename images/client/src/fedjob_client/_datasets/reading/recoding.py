@@ -45,13 +45,14 @@ def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) 
             grid = _column(grid, place, settings, wanted, notes)
         if place in rules and wanted.includes(key):
             parts = ", ".join(rule.model_dump(by_alias=True, exclude_defaults=True))
-            notes.extend([f"column {name!r} is read with a rule: {parts} (data.parameters.recode)"] if parts else [])
+            if parts:
+                notes.append(f"column {name!r} is read with a rule: {parts} (data.parameters.recode)")
     return _renamed(grid, {place: name for place, (name, rule) in rules.items() if rule.source is not None})
 
 
 def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> dict[int, tuple[str, ColumnRule]]:
     keys = [name_key(grid.name(place)) for place in range(len(grid.columns) if rules else 0)]
-    found: dict[int, tuple[str, ColumnRule]] = {}
+    by_place: dict[int, tuple[str, ColumnRule]] = {}
     for name, rule in sorted(rules.items()):
         source = name_key(name if rule.source is None else rule.source)
         where = f"data.parameters.recode.{name}"
@@ -67,16 +68,17 @@ def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> di
             raise DataError(f"{where} renames column {source!r}, which ignore lists; remove one of the two")
         if keys.count(source) > 1:
             raise DataError(f"has two columns {source!r} for {where}; name all in data.parameters.columns")
-        if (place := keys.index(source)) in found:
-            raise DataError(f"{where} and the rule for {found[place][0]!r} both read column {source!r}; join them")
-        found[place] = name, rule
-    return found
+        if (place := keys.index(source)) in by_place:
+            raise DataError(f"{where} and the rule for {by_place[place][0]!r} both read column {source!r}; join them")
+        by_place[place] = name, rule
+    return by_place
 
 
 def _renamed(grid: Grid, new: Mapping[int, str]) -> Grid:
     if not new:
         return grid
-    taken, names = set(map(name_key, new.values())), list(map(grid.name, range(len(grid.columns))))
+    taken = set(map(name_key, new.values()))
+    names = list(map(grid.name, range(len(grid.columns))))
     for place, name in enumerate(names):
         if place not in new and name_key(name) in taken:
             raise DataError(f"has a column {name!r} already; give that another name too in data.parameters.recode")
@@ -86,10 +88,16 @@ def _renamed(grid: Grid, new: Mapping[int, str]) -> Grid:
 
 
 def _column(grid: Grid, place: int, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
-    rule, name, original = grid.facts_of(place).rule, grid.facts_of(place).rule_name, grid
-    terms = (wanted.offered or {}).get(key := name_key(name))
+    rule = grid.facts_of(place).rule
+    name = grid.facts_of(place).rule_name
+    original = grid
+    key = name_key(name)
+    terms = (wanted.offered or {}).get(key)
     # The policy's kind decides between codes and labels, so that its categories mean the same in every job.
-    wants_numbers = terms.kind is Kind.NUMBER if terms and terms.kind else key in wanted.numeric - wanted.categorical
+    if terms and terms.kind:
+        wants_numbers = terms.kind is Kind.NUMBER
+    else:
+        wants_numbers = key in wanted.numeric and key not in wanted.categorical
     converts = bool(rule.below or rule.above or rule.factor != 1 or rule.shift)
     grid = _replaced(original, place, settings, uses_labels=True)
     kind = Kind.DATE if rule.dates or rule.last_year else None
@@ -113,39 +121,41 @@ def _has_words(grid: Grid, place: int) -> bool:
 
 
 def _key(text: str, settings: FileFormat) -> str:
-    found = _DECIMAL_COMMA.fullmatch(text.strip())
-    return value_key(text.replace(",", ".") if found and (settings.decimal == "," or len(found[1]) != 3) else text)
+    match = _DECIMAL_COMMA.fullmatch(text.strip())
+    return value_key(text.replace(",", ".") if match and (settings.decimal == "," or len(match[1]) != 3) else text)
 
 
 def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool) -> Grid:
     """Apply ``missing`` and ``values``, which may name a code or its label; then the labels, if all others have one."""
-    facts, cells = grid.facts_of(place), grid.columns[place]
-    rule, labels = facts.rule, facts.labels
+    facts = grid.facts_of(place)
+    cells = grid.columns[place]
+    rule = facts.rule
+    labels = facts.labels
     if not (labels or rule.values or rule.missing):
         return grid
     new: dict[str, Cell] = {value_key(cell): "" for cell in settings.missing_values or () if labels}
     new |= {_key(old, settings): value for old, value in rule.values.items()}
     new |= {_key(str(cell), settings): "" for cell in rule.missing}
-    found, codes = distinct(cells)
-    texts = found.to_pylist()
+    distinct_cells, codes = distinct(cells)
+    texts = distinct_cells.to_pylist()
     keys = [_key(text, settings) for text in texts]
     # With 1 for no and 2 for yes, the keys of codes and labels coincide; so labels are matched as they are spelt.
     spelt = {_answer(old): value for old, value in (*rule.values.items(), *((cell, "") for cell in rule.missing))}
     if labels:
         new = {key: value for key, value in new.items() if key not in (YES, NO) or key in spelt}
     by_label = {key: spelt.get(_answer(label)) for key, label in labels.items() if not is_number(_answer(label))}
-    given = [new.get(key, by_label.get(key)) for key in keys]
+    replacements = [new.get(key, by_label.get(key)) for key in keys]
     # Rules for AA, Aa and aa have one key.
     words = (labels.get(key, text).strip() for key, text in zip(keys, texts, strict=True))
-    given = [
+    replacements = [
         value if value in (None, "") or is_number(value_key(word)) else rule.values.get(word, value)
-        for word, value in zip(words, given, strict=True)
+        for word, value in zip(words, replacements, strict=True)
     ]
-    rest = {key for key, value in zip(keys, given, strict=True) if key and value is None}
+    rest = {key for key, value in zip(keys, replacements, strict=True) if key and value is None}
     is_labelled = uses_labels and len(labels) > 1 and bool(rest) and rest <= labels.keys()
     kept = texts if is_text(cells) else [float(text) if text else "" for text in texts]
     kept = [labels.get(key, "") for key in keys] if is_labelled else kept
-    values = [old if value is None else _cell(value, cells) for old, value in zip(kept, given, strict=True)]
+    values = [old if value is None else _cell(value, cells) for old, value in zip(kept, replacements, strict=True)]
     notes = facts.notes
     if uses_labels and not is_labelled and not rest.isdisjoint(labels):
         notes += ("has labels for only some values, so its codes are used; list those that mean a gap as missing",)
@@ -168,7 +178,9 @@ def _cell(value: Cell, among: Arrow) -> str | float:
 
 def _converted(grid: Grid, place: int, settings: FileFormat, notes: list[str]) -> Grid:
     """Apply the rules for values beyond a limit, and then the unit."""
-    facts, cells, shares = grid.facts_of(place), grid.columns[place], np.ones(grid.rows)
+    facts = grid.facts_of(place)
+    cells = grid.columns[place]
+    shares = np.ones(grid.rows)
     rule = facts.rule
     for signs, choice in (("<≤", rule.below), (">≥", rule.above)):
         if choice and is_text(cells):

@@ -31,7 +31,7 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._tables.patients import has_repeats
 
 MAX_WITHOUT_ID: Final = 0.1
-"""The share of rows that may lack an id. With more, it may stand only in each patient's first row."""
+"""The share of rows that may lack an id. If more do, the id may be written only in each patient's first row."""
 _FIRST_ROWS: Final = 20
 _PERSON_ID: Final = re.compile(rf"mrn|ssn|pseudonym|{_PERSON}|(.* )?{_PERSON}{_NUMBERED}|id {_PERSON}")
 _PERSON_NAME: Final = re.compile(r"patient|(pat|pt|patient|patienten|participant|person|full) ?name")
@@ -40,66 +40,98 @@ _WHOLE_NUMBER: Final = re.compile(r"^0*(\d+)(\.0)?$")
 
 
 def place_of(grid: Grid, key: str, parameter: str, *, is_secret: bool = False) -> int:
-    """Return the position of the column that a parameter names; raise `DataError` unless there is exactly one."""
+    """Return the position of the column that a parameter names; raise `DataError` unless there is exactly one.
+
+    With ``is_secret``, the error names no column, since it may leave the site.
+    """
     places = [place for place in range(len(grid.columns)) if name_key(grid.name(place)) == key]
-    renamed = [place for place, facts in grid.facts.items() if facts.former_name and name_key(facts.former_name) == key]
-    if renamed and not places and not is_secret:
-        new_name = grid.name(renamed[0])
-        raise DataError(f"column {key!r} is renamed by `from`; set data.parameters.{parameter} to {new_name!r}")
-    if len(places) != 1:
-        problem = "two columns" if places else "no column"
-        name = "" if is_secret else f" {key!r}"
-        raise DataError(f"has {problem}{name} for data.parameters.{parameter}; correct the name or the file")
-    return places[0]
+    if len(places) == 1:
+        return places[0]
+    if not places and not is_secret:
+        _refuse_former_name(grid, key, parameter)
+    problem = "two columns" if places else "no column"
+    name = "" if is_secret else f" {key!r}"
+    raise DataError(f"has {problem}{name} for data.parameters.{parameter}; correct the name or the file")
+
+
+def _refuse_former_name(grid: Grid, key: str, parameter: str) -> None:
+    """Raise `DataError` if a parameter uses the name that a column had before ``recode``."""
+    for place, facts in grid.facts.items():
+        if facts.former_name and name_key(facts.former_name) == key:
+            new_name = grid.name(place)
+            raise DataError(f"column {key!r} is renamed by `from`; set data.parameters.{parameter} to {new_name!r}")
 
 
 def patient_keys(grid: Grid, place: int, form: FileFormat, notes: list[str]) -> Array:
     """Return a hash of each row's id, the same in every export; raise `DataError` if many rows have none."""
-    is_gap = Columns(grid, form, []).groups(place) < 0
-    if is_gap.mean() > MAX_WITHOUT_ID:
+    lacks_id = Columns(grid, form, []).groups(place) < 0
+    if lacks_id.mean() > MAX_WITHOUT_ID:
         raise DataError(
             f"more than {MAX_WITHOUT_ID:.0%} of the rows have no id in the column of data.parameters.group, first in "
-            f"line {grid.line_of(int(is_gap.argmax()))}; fill them in, or name another column"
+            f"line {grid.line_of(int(lacks_id.argmax()))}; fill them in, or name another column"
         )
-    if is_gap.any():
+    if lacks_id.any():
         notes.append("the rows without an id count as one patient (data.parameters.group)")
     texts, codes = distinct(grid.columns[place])
-    # A spreadsheet turns 007 into 7, and pandas into 7.0.
-    ids = (_WHOLE_NUMBER.sub(r"\1", normalize("NFC", text).strip()) for text in texts.to_pylist())
-    return np.where(is_gap, np.uint64(0), keys_of(ids)[codes])
+    hashes = keys_of(_normalized_id(text) for text in texts.to_pylist())
+    return np.where(lacks_id, np.uint64(0), hashes[codes])
+
+
+def _normalized_id(text: str) -> str:
+    """Return one spelling for all exports of an id: a spreadsheet turns 007 into 7, and pandas into 7.0."""
+    text = normalize("NFC", text).strip()
+    return _WHOLE_NUMBER.sub(r"\1", text)
 
 
 def by_patient(grid: Grid, patients: Array) -> Grid:
-    """Return a grid whose columns are judged by patient, so that a name is no category for being repeated."""
-    return replace(grid, patients=patients) if has_repeats(patients) else grid
+    """Return a grid in which a value counts once for each patient. A name that repeats is then still no category."""
+    if not has_repeats(patients):
+        return grid
+    return replace(grid, patients=patients)
 
 
 def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
-    """Return `Columns.groups` of each column that seems to identify patients, by its position."""
-    cells = Columns(grid, form, [])
+    """Return the codes of each column that seems to identify patients, by its position."""
+    reader = Columns(grid, form, [])
     identifiers = {}
     for place in range(len(grid.columns)):
-        codes = cells.patients(place)
-        is_named = _is_named(grid, place, _PERSON_NAME) or _is_named(grid, place, _PATIENT_INDEX)
-        if codes is None and is_named and not grid.facts_of(place).has_uncalculated:
-            names = cells.groups(place)
-            codes = names if names.max() >= 2 else None  # two values may be patients and controls
+        codes = _named_codes(reader, grid, place)
         if codes is not None:
             identifiers[place] = codes
     return identifiers | _unnamed_codes(grid, form, identifiers)
 
 
+def _named_codes(reader: Columns, grid: Grid, place: int) -> Array | None:
+    """Return the codes of a column if its name says that it identifies patients, and its values agree."""
+    codes = reader.patients(place)
+    if codes is not None:
+        return codes
+    names_patients = _is_named(grid, place, _PERSON_NAME) or _is_named(grid, place, _PATIENT_INDEX)
+    if not names_patients or grid.facts_of(place).has_uncalculated:
+        return None
+    codes = reader.groups(place)
+    if _distinct_count(codes) <= 2:  # two values may be patients and controls
+        return None
+    return codes
+
+
 def _unnamed_codes(grid: Grid, form: FileFormat, named: Mapping[int, Array]) -> dict[int, Array]:
-    """Return the column that only behaves as the patient's, unless one of the named identifiers does as well."""
+    """Return the codes of a column that only its values show to be the patient's id, by its position.
+
+    The result is empty if there is none, or if one of the ``named`` identifiers serves as well.
+    """
     if any(_is_person_id(grid, place) for place in named):
         return {}
     place = unnamed_id(grid, form)
     if place is None:
         return {}
     codes = Columns(grid, form, []).groups(place)
-    rivals = [ids for at, ids in named.items() if is_repeated(ids) and not _is_named(grid, at, _PERSON_NAME)]
-    if any(NEARLY_ALL * ids.max() <= codes.max() <= ids.max() for ids in rivals):
-        return {}
+    for named_place, named_codes in named.items():
+        if not is_repeated(named_codes) or _is_named(grid, named_place, _PERSON_NAME):
+            continue
+        has_about_as_many_values = NEARLY_ALL * named_codes.max() <= codes.max() <= named_codes.max()
+        if has_about_as_many_values:
+            return {}
     return {place: codes}
 
 
@@ -109,13 +141,23 @@ def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collect
     A column such as ``id`` counts only if it repeats, since it may number the visits. ``released`` are the keys of
     the columns that a policy declares to be ordinary ones.
     """
-    candidates = [place for place in identifiers if name_key(grid.name(place)) not in released]
-    filled = [place for place in candidates if (identifiers[place] < 0).mean() <= MAX_WITHOUT_ID]
-    ids = [place for place in filled if _is_person_id(grid, place)]
-    repeating = [place for place in filled if is_repeated(identifiers[place])]
-    # A few values of study_id or case_no are more likely studies or kinds of cases.
-    repeating = [at for at in repeating if identifiers[at].max() >= MAX_LISTED or not _is_named(grid, at, _OTHER_ID)]
-    return min(ids or repeating, key=lambda place: identifiers[place].max(), default=None)
+    person_ids = []
+    repeating_ids = []
+    for place, codes in identifiers.items():
+        if name_key(grid.name(place)) in released:
+            continue
+        missing_share = (codes < 0).mean()
+        if missing_share > MAX_WITHOUT_ID:
+            continue
+        # A few values of study_id or case_no are more likely studies or kinds of cases.
+        is_category = _distinct_count(codes) <= MAX_LISTED and _is_named(grid, place, _OTHER_ID)
+        if _is_person_id(grid, place):
+            person_ids.append(place)
+        elif is_repeated(codes) and not is_category:
+            repeating_ids.append(place)
+    # There are fewer patients than stays or samples.
+    candidates = person_ids or repeating_ids
+    return min(candidates, key=lambda place: _distinct_count(identifiers[place]), default=None)
 
 
 def means_person(grid: Grid, place: int) -> bool:
@@ -124,25 +166,37 @@ def means_person(grid: Grid, place: int) -> bool:
 
 
 def is_repeated(codes: Array) -> bool:
-    """Return whether two rows have the same id, given `Columns.groups` of its column."""
-    return bool(codes.max() + 1 < np.count_nonzero(codes >= 0))
+    """Return whether two rows have the same id, given the codes of its column."""
+    rows_with_id = int(np.count_nonzero(codes >= 0))
+    return _distinct_count(codes) < rows_with_id
+
+
+def _distinct_count(codes: Array) -> int:
+    return int(codes.max()) + 1
 
 
 def likely_split(grid: Grid) -> int | None:
-    """Return the position of the first column that seems to state a split."""
+    """Return the position of the first column that seems to state a split, with words such as train and test."""
     for place, cells in enumerate(grid.columns):
-        may_be_split = is_text(cells) and any(map(side_of, distinct(cells[:_FIRST_ROWS])[0].to_pylist()))
-        if may_be_split and is_split_column(grid.name(place), distinct(cells)[0].to_pylist()):
+        if not is_text(cells):
+            continue
+        first_words, _ = distinct(cells[:_FIRST_ROWS])
+        if not any(side_of(word) for word in first_words.to_pylist()):
+            continue
+        all_words, _ = distinct(cells)
+        if is_split_column(grid.name(place), all_words.to_pylist()):
             return place
     return None
 
 
 def parts_patients(cells: Sequence[str], patients: Array | None) -> bool:
-    """Return whether the cells of a split's column have a patient both in the training and outside it."""
+    """Return whether a split, given as its column's cells, puts some patient both in the training and outside it."""
     if patients is None:
         return False
-    is_training = np.isin(cells, [cell for cell in set(cells) if side_of(cell) is Side.TRAINING])
-    return bool(np.isin(patients[~is_training], patients[is_training]).any())
+    training_words = [word for word in set(cells) if side_of(word) is Side.TRAINING]
+    is_training = np.isin(cells, training_words)
+    is_also_trained_on = np.isin(patients[~is_training], patients[is_training])
+    return bool(is_also_trained_on.any())
 
 
 def _is_person_id(grid: Grid, place: int) -> bool:
@@ -150,4 +204,6 @@ def _is_person_id(grid: Grid, place: int) -> bool:
 
 
 def _is_named(grid: Grid, place: int, pattern: re.Pattern[str]) -> bool:
-    return any(pattern.fullmatch(_words(name)) for name in (grid.name(place), grid.facts_of(place).former_name))
+    """Return whether a column's name matches a pattern, before or after ``recode``."""
+    names = (grid.name(place), grid.facts_of(place).former_name)
+    return any(pattern.fullmatch(_words(name)) for name in names)

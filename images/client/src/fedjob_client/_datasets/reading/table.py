@@ -69,4 +69,4 @@ class Table:
     split_column: str | None = None
     """Without `Wanted.split`: the key of a column that seems to state a split, even an ignored one."""
     warnings: tuple[str, ...] = ()
-    """Doubts for the survey. Like `notes`, they quote no cell."""
+    """Warnings for the site's summary. Like `notes`, they quote no cell."""

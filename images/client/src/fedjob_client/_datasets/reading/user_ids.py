@@ -27,8 +27,12 @@ def user_keys(grid: Grid, place: int, form: FileFormat) -> Array:
     """
     texts, codes = distinct(grid.columns[place])
     ids = [_WHOLE.sub(r"\1", normalize("NFC", text or "").strip()) for text in texts.to_pylist()]
-    gaps = {"", *(GAPS | _TAGGED_GAPS if form.missing_values is None else map(value_key, form.missing_values))}
-    if (is_gap := np.array([value_key(text) in gaps for text in ids], bool)[codes]).any():
+    if form.missing_values is None:
+        missing_keys = {"", *GAPS, *_TAGGED_GAPS}
+    else:
+        missing_keys = {"", *map(value_key, form.missing_values)}
+    is_gap = np.array([value_key(text) in missing_keys for text in ids], bool)[codes]
+    if is_gap.any():
         raise DataError(
             f"line {grid.line_of(int(is_gap.argmax()))} has no id in the column of data.parameters.user "
             f"({np.count_nonzero(is_gap)} of {grid.rows} rows); fill it in, or remove the row"

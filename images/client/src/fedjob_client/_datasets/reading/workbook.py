@@ -127,13 +127,16 @@ def _rows(sheet: CalamineSheet, markup: Markup) -> _Rows:
 
 def _fill_merged(rows: _Rows, markup: Markup, most_cells: int) -> list[str]:
     """Give each row the value of a merged cell that begins in these rows, and return the notes."""
-    positions, filled, notes = list(rows), 0, set()
+    positions = list(rows)
+    filled = 0
+    notes = set()
     for (top, left), (bottom, right) in markup.merged:
         place = bisect_left(markup.columns, left)
         if top not in rows or left not in markup.columns or place >= len(rows[top]):
             continue
         below = positions[bisect_right(positions, top) : bisect_right(positions, bottom)]
-        check_cells(filled := filled + len(below), most_cells)
+        filled += len(below)
+        check_cells(filled, most_cells)
         for row in below:
             rows[row][place] = rows[top][place]
         if below:
@@ -144,9 +147,11 @@ def _fill_merged(rows: _Rows, markup: Markup, most_cells: int) -> list[str]:
 
 
 def _column(values: tuple[object, ...], settings: FileFormat) -> tuple[Arrow, _Facts]:
-    types, facts = set(map(type, values)), _NO_FACTS
+    types = set(map(type, values))
+    facts = _NO_FACTS
     if dt.timedelta in types:
-        facts, values = _DURATIONS, tuple(cell / _DAY if isinstance(cell, dt.timedelta) else cell for cell in values)
+        facts = _DURATIONS
+        values = tuple(cell / _DAY if isinstance(cell, dt.timedelta) else cell for cell in values)
     if int in types:  # in xls
         values = tuple(float(cell) if type(cell) is int else cell for cell in values)
     return cells_of(values, settings), replace(facts, has_uncalculated=str in types and _UNCALCULATED in values)

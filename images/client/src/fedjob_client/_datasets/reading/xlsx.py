@@ -31,9 +31,11 @@ def scan_xlsx(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Mark
     targets = {link.get("Id"): posixpath.join("/xl", link.get("Target", ""))[1:].lower() for link in links}
     sheets = {targets.get(each["id"]): each["name"] for each in book if {"id", "name"} <= each.keys()}
     is_stale = any(each.get("fullCalcOnLoad") in {"1", "true"} for each in book)
-    markups, changed = {}, {}
+    markups = {}
+    changed = {}
     for part in archive.infolist():
-        xml, name = archive.read(part), sheets.get(part.filename.lower())
+        xml = archive.read(part)
+        name = sheets.get(part.filename.lower())
         rows, columns = _used(xml)
         cells = (rows[-1] + 1) * (columns[-1] + 1) if rows else 0
         if name is not None:
@@ -41,7 +43,9 @@ def scan_xlsx(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Mark
             markup = markups[name] = Markup(hidden=hidden, uncalculated=_uncalculated(xml, is_stale=is_stale))
             if cells > max(DENSE_CELLS, 2 * len(rows) * len(columns)) and not _UNPLACED_CELL.search(xml):
                 columns = [*range(columns[-1] + 1)] if columns[-1] < 2 * len(columns) else columns
-                markup.rows, markup.columns, cells = rows, columns, len(rows) * len(columns)
+                markup.rows = rows
+                markup.columns = columns
+                cells = len(rows) * len(columns)
                 changed[part.filename] = _compacted(xml, rows, columns)
         check_cells(cells, most_cells)
     return markups, changed
@@ -49,19 +53,20 @@ def scan_xlsx(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Mark
 
 def element_attributes(xml: bytes) -> list[dict[str, str]]:
     """Return the attributes of each element, without their prefixes."""
-    found: list[dict[str, str]] = []
+    elements: list[dict[str, str]] = []
     parser = expat.ParserCreate()
-    parser.StartElementHandler = lambda _, given: found.append({key.split(":")[-1]: given[key] for key in given})
+    parser.StartElementHandler = lambda _, given: elements.append({key.split(":")[-1]: given[key] for key in given})
     parser.Parse(xml, True)
-    return found
+    return elements
 
 
 def _used(xml: bytes) -> tuple[list[int], list[int]]:
     """Return the rows and the columns that have a cell."""
-    letters, lines = set[bytes](), set[bytes]()
+    letters = set[bytes]()
+    lines = set[bytes]()
     for start in range(0, len(xml), _BLOCK):
-        if found := _FILLED_CELL.findall(xml, start, start + _BLOCK + 2048):
-            across, down = zip(*found, strict=True)
+        if references := _FILLED_CELL.findall(xml, start, start + _BLOCK + 2048):
+            across, down = zip(*references, strict=True)
             letters.update(across)
             lines.update(down)
     return sorted({int(line) - 1 for line in lines}), sorted(set(map(_column, letters)))
@@ -83,9 +88,11 @@ def _compacted(xml: bytes, rows: list[int], columns: list[int]) -> bytes:
 
 def _uncalculated(xml: bytes, *, is_stale: bool) -> list[Position]:
     """Find formulas without a result. XlsxWriter saves 0 for each, and asks the next program to calculate."""
-    empty, zeros, calculated = [], [], set()
-    for found in _FORMULA.finditer(xml) if b"f>" in xml else ():
-        attributes, has_result, result = found.groups()
+    empty = []
+    zeros = []
+    calculated = set()
+    for formula in _FORMULA.finditer(xml) if b"f>" in xml else ():
+        attributes, has_result, result = formula.groups()
         if cell := _FILLED_CELL.search(attributes):
             position = int(cell[2]) - 1, _column(cell[1])
             if not result.strip() and not (has_result and b"str" in attributes) and b"inlineStr" not in attributes:

@@ -13,7 +13,7 @@ from fedjob_client._cuda import choice
 from fedjob_client._gpu import own_ordinal
 from fedjob_client._models.mlp import Mlp, MlpParameters
 from fedjob_client._models.model import Model
-from fedjob_client._vectorize.dense.stacked_batches import Plan, chunks
+from fedjob_client._vectorize.dense.stacked_batches import BatchPlan, chunks
 from fedjob_client._vectorize.dense.stacked_descent import StackedDescent
 from fedjob_client.data.dataset import Split, random_generator
 from fedjob_client.errors import GpuUnavailableError
@@ -55,8 +55,9 @@ def _checked(model: type[Model], ordinal: int, device: str) -> type[StackedDesce
 def _try_out(kind: type[StackedDescent], model: Model) -> None:
     x = (np.arange(4 * TRIED_FEATURES).reshape(4, -1) % 7 - 3).astype(model.dtype)
     y = np.arange(4, dtype=np.int64 if model.is_classifier else np.float64) % 2
-    params, config = model.init(random_generator(0), (TRIED_FEATURES,), 2), TrainConfig(round=1, batch_size=4)
-    plans = [Plan(examples=Split(x=x[at:], y=y[at:]), class_weights=None, config=config) for at in (0, 1)]
+    params = model.init(random_generator(0), (TRIED_FEATURES,), 2)
+    config = TrainConfig(round=1, batch_size=4)
+    plans = [BatchPlan(examples=Split(x=x[at:], y=y[at:]), class_weights=None, config=config) for at in (0, 1)]
     (chunk,) = chunks(plans, len(plans), model.dtype)
     results = []
     for each in (kind, StackedDescent):

@@ -34,5 +34,5 @@ class StackedNetworks(StackedDescent):
 
     @override
     def _fetched(self, array: Any) -> Array:
-        found: Array = array.cpu().numpy()
-        return found
+        on_cpu: Array = array.cpu().numpy()
+        return on_cpu

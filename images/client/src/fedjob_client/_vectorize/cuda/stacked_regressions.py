@@ -35,8 +35,12 @@ def group_kernel(link: str) -> Any:
 
     @cuda.jit
     def kernel(x, y, counts, step, params, scores, metrics, totals):
-        lane, thread, threads = cuda.blockIdx.x, cuda.threadIdx.x, cuda.blockDim.x
-        rows, features, classes = counts[step, lane], x.shape[3], scores.shape[2]
+        lane = cuda.blockIdx.x
+        thread = cuda.threadIdx.x
+        threads = cuda.blockDim.x
+        rows = counts[step, lane]
+        features = x.shape[3]
+        classes = scores.shape[2]
         for row in range(thread, rows, threads):
             for c in range(classes):
                 score = params[lane, features * classes + c]
@@ -48,7 +52,8 @@ def group_kernel(link: str) -> Any:
             metrics[lane, row, 1] = right
         cuda.syncthreads()
         for output in range(thread, totals.shape[1], threads):
-            feature, column = output // classes, output % classes
+            feature = output // classes
+            column = output % classes
             total = float64(0)
             for row in range(rows):
                 if feature < features:
@@ -77,7 +82,8 @@ class StackedRegressions(StackedDescent):
     @override
     def _gradient_of(self, chunk: Chunk) -> Callable[[int, int], None]:
         steps, width, rows, features = chunk.x.shape
-        size, factor = self._vectors.shape[1], 2.0 if self.link == "linear" else 1.0
+        size = self._vectors.shape[1]
+        factor = 2.0 if self.link == "linear" else 1.0
         try:
             with np.errstate(over="raise"):
                 examples = (
@@ -91,15 +97,16 @@ class StackedRegressions(StackedDescent):
         scores = cuda.device_array((width, rows, size // (features + 1)), np.float32)
         metrics = cuda.device_array((width, rows, METRICS), np.float32)
         totals = cuda.device_array((width, size + METRICS), np.float64)
-        kernel, threads = group_kernel(self.link), SIMULATED_THREADS if is_simulated() else THREADS
+        kernel = group_kernel(self.link)
+        threads = SIMULATED_THREADS if is_simulated() else THREADS
         self._metrics = np.zeros((steps, width, METRICS))
 
         def gradient(step: int, lanes: int) -> None:
             params.copy_to_device(self._vectors.astype(np.float32))
             kernel[lanes, threads](x, y, counts, step, params, scores, metrics, totals)
-            found = totals.copy_to_host()[:lanes]
-            self._gradients[:lanes] = found[:, :size] * (factor / chunk.counts[step, :lanes, None])
-            self._metrics[step, :lanes] = found[:, size:]
+            sums = totals.copy_to_host()[:lanes]
+            self._gradients[:lanes] = sums[:, :size] * (factor / chunk.counts[step, :lanes, None])
+            self._metrics[step, :lanes] = sums[:, size:]
 
         return gradient
 

@@ -7,7 +7,6 @@ each stack. A client with very large batches gains nothing from that, and trains
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import groupby
 from typing import Any, Final
 
 import numpy as np
@@ -17,7 +16,7 @@ from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.mlp import Mlp
 from fedjob_client._models.model import Model, Validate
 from fedjob_client._models.softmax import SoftmaxRegression
-from fedjob_client._vectorize.dense.stacked_batches import Plan, chunks
+from fedjob_client._vectorize.dense.stacked_batches import BatchPlan, chunks
 from fedjob_client._vectorize.dense.stacked_descent import StackedDescent
 from fedjob_client._vectorize.interface import StackedUpdates
 from fedjob_client.errors import SettingsError
@@ -25,16 +24,21 @@ from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
 
 DENSE: Final = (Glm, LinearRegression, SoftmaxRegression, Mlp)
 MAX_WIDTH: Final = 64
+"""The most clients that train at once."""
 CACHED_VALUES: Final = 1 << 17
-"""Parameters of a group on the CPU. With their gradients, they stay in a core's cache."""
+"""The most parameters of all stacked models on the CPU. With their gradients, they stay in a core's cache."""
 GPU_VALUES: Final = 1 << 24
+"""The most parameters of all stacked models on a GPU."""
 LARGE_BATCH: Final = 1 << 18
-"""Inputs of a batch from which a client keeps a core or a GPU busy by itself, with the kernels for large data."""
+"""A client whose batches have this many input values keeps a core or a GPU busy by itself."""
 VALIDATION: Final = "validation_"
+"""The prefix of metrics over the held-out examples."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Trained:
+    """One client's trained parameters, and its training and validation metrics by epoch."""
+
     params: Params
     epochs: list[Metrics]
     validations: list[Metrics]
@@ -42,105 +46,159 @@ class _Trained:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Lane:
-    plan: Plan
+    """One client's input to the group."""
+
+    plan: BatchPlan
     step_size: float | None
+    """The total size of the client's steps, which an algorithm with a correction needs, such as Scaffold."""
     validate: Validate | None
     trained: _Trained | None = None
-    """Set if it does not train with others."""
+    """The result, if the client has trained alone or has no examples."""
 
     @property
     def nbytes(self) -> int:
-        x = self.plan.examples.x
-        return int(getattr(x, "values", x).nbytes)
+        """The memory that the client's features take."""
+        features = self.plan.examples.x
+        stored = getattr(features, "values", features)  # sparse rows store only their entries
+        return int(stored.nbytes)
 
 
 class DenseGroup:
-    """Implements `Group` for the clients of `fedjob_client.builtin.BuiltinTrainer`; ``on_gpu`` replaces the CPU.
+    """Implements `Group` for the clients of `fedjob_client.builtin.BuiltinTrainer`.
+
+    Args:
+        model: The built-in model.
+        params: The round's parameters, from which all clients start.
+        config: The settings that all clients share.
+        on_gpu: The class that trains on a GPU; ``None`` for the CPU.
 
     Raises:
-        SettingsError: The model has no groups.
+        SettingsError: The model cannot be vectorized.
     """
 
     def __init__(self, model: Model, params: Params, config: TrainConfig, on_gpu: type[StackedDescent] | None) -> None:
         if not isinstance(model, DENSE):
-            found = f"the model {type(model).__name__} does not consist of dense layers over independent rows"
-            raise SettingsError(f"training.vectorize: {found}; remove the setting")
-        self._model, self._params, self._config, self._kind = model, params, config, on_gpu or StackedDescent
-        values = sum(array.size for array in params.values())
-        self.width = max(min((GPU_VALUES if on_gpu else CACHED_VALUES) // values, MAX_WIDTH), 1)
+            cause = f"the model {type(model).__name__} does not consist of dense layers over independent rows"
+            raise SettingsError(f"training.vectorize: {cause}; remove the setting")
+        self._model = model
+        self._params = params
+        self._config = config
+        self._descent_class = on_gpu or StackedDescent
+        model_size = sum(array.size for array in params.values())
+        capacity = GPU_VALUES if on_gpu else CACHED_VALUES
+        fitting_models = max(capacity // model_size, 1)
+        self.width = min(fitting_models, MAX_WIDTH)
 
     def lane(self, trainer: Any, config: TrainConfig) -> _Lane:
-        """Return a client's examples and settings."""
+        """Return a client's examples and settings. A client with large batches trains here, alone."""
         _, examples, class_weights = trainer.problem(self._params)
-        plan = Plan(examples=examples, class_weights=class_weights, config=config)
-        size = None if config.correction is None else trainer._fedjob_step_size(config)  # noqa: SLF001 - our own
-        lane = _Lane(plan=plan, step_size=size, validate=trainer._fedjob_validation)  # noqa: SLF001
+        plan = BatchPlan(examples=examples, class_weights=class_weights, config=config)
+        step_size = None
+        if config.correction is not None:
+            step_size = trainer._fedjob_step_size(config)  # noqa: SLF001 - no part of the interface for users
+        lane = _Lane(plan=plan, step_size=step_size, validate=trainer._fedjob_validation)  # noqa: SLF001
         if not len(examples):
             return replace(lane, trained=_Trained(params=self._params, epochs=[], validations=[]))
-        if min(len(examples), config.batch_size) * examples.x.shape[1] >= LARGE_BATCH:
-            return replace(lane, trained=self._alone(trainer, config))
+        batch_rows = min(len(examples), config.batch_size)
+        if batch_rows * examples.x.shape[1] >= LARGE_BATCH:
+            return replace(lane, trained=self._train_alone(trainer, config))
         return lane
 
     def train(self, lanes: Sequence[_Lane]) -> StackedUpdates:
-        """Train the lanes whose batches have the same length together."""
-        results = {at: lane.trained for at, lane in enumerate(lanes) if lane.trained}
-
-        def kind(at: int) -> tuple[int, int]:
-            return lanes[at].plan.rows, at if lanes[at].validate else -1  # it has to stop after each of its epochs
-
-        waiting = sorted((at for at in range(len(lanes)) if at not in results), key=lambda at: -lanes[at].plan.steps)
+        """Train the lanes that have no result yet, and return the updates of all."""
+        by_position = {position: lane.trained for position, lane in enumerate(lanes) if lane.trained}
         with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the results are checked as a whole
-            for _, alike in groupby(sorted(waiting, key=kind), kind):
-                places = list(alike)
-                results |= zip(places, self._together([lanes[at] for at in places]), strict=True)
-            trained = [results[at] for at in range(len(lanes))]
-            deltas = {
-                name: (np.stack([each.params[name] for each in trained]) - start).astype(np.float32, copy=False)
-                for name, start in self._params.items()
-            }
-        is_corrected = self._config.correction is not None
+            for positions in _stacks(lanes):
+                stack = [lanes[position] for position in positions]
+                by_position.update(zip(positions, self._train_stack(stack), strict=True))
+            results = [by_position[position] for position in range(len(lanes))]
+            deltas = {name: self._deltas(name, results) for name in self._params}
+        step_sizes = None
+        if self._config.correction is not None:
+            step_sizes = [dict.fromkeys(deltas, lane.step_size or 0.0) for lane in lanes]
         return StackedUpdates(
             deltas=deltas,
             examples=[len(lane.plan.examples) for lane in lanes],
-            epochs=[each.epochs for each in trained],
-            step_sizes=[dict.fromkeys(deltas, lane.step_size or 0.0) for lane in lanes] if is_corrected else None,
-            validations=[each.validations or [{}] * len(each.epochs) for each in trained],
+            epochs=[result.epochs for result in results],
+            step_sizes=step_sizes,
+            validations=[result.validations or [{}] * len(result.epochs) for result in results],
         )
 
-    def _together(self, lanes: Sequence[_Lane]) -> list[_Trained]:
-        plans, validate = [lane.plan for lane in lanes], lanes[0].validate
-        width = self.width if self._kind.has_fixed_width else len(lanes)
-        corrections = [plan.config.correction for plan in plans] + [None] * (width - len(plans))
-        descent = self._kind(self._model, self._params, self._config, corrections)
-        period, steps, sums, validations = plans[0].epoch_steps, 0, [], []
-        for chunk in chunks(plans, width, self._model.dtype, period if validate else None):
-            sums.append(np.stack([*descent.run(chunk, self._config.check_cancelled), chunk.counts]))
-            steps += len(chunk.active)
-            if validate and (steps % period == 0 or steps == plans[0].steps):
-                validations.append(validate({name: array[0] for name, array in descent.params.items()}))
-        params, totals = descent.params, np.concatenate(sums, axis=1)
-        return [
-            _Trained(
-                params={name: array[at] for name, array in params.items()},
-                epochs=self._epochs(totals[:, : plan.steps, at].copy(), plan.epoch_steps),
-                validations=validations,
-            )
-            for at, plan in enumerate(plans)
-        ]
+    def _deltas(self, name: str, results: Sequence[_Trained]) -> Array:
+        """Return each client's change of one tensor, in float32, with the clients as the first axis."""
+        deltas: Array = np.stack([result.params[name] for result in results]) - self._params[name]
+        return deltas.astype(np.float32, copy=False)
 
-    def _epochs(self, sums: Array, period: int) -> list[Metrics]:
-        """Return the metrics of epochs from the losses, correct answers and rows of each step."""
-        losses, correct, rows = np.add.reduceat(sums, range(0, sums.shape[1], period), axis=1)
+    def _train_stack(self, lanes: Sequence[_Lane]) -> list[_Trained]:
+        """Train the lanes of one of the `_stacks` in a single gradient descent."""
+        plans = [lane.plan for lane in lanes]
+        width = self.width if self._descent_class.has_fixed_width else len(lanes)
+        corrections = [plan.config.correction for plan in plans]
+        corrections += [None] * (width - len(plans))
+        descent = self._descent_class(self._model, self._params, self._config, corrections)
+
+        longest = plans[0]
+        validate = lanes[0].validate  # a lane that validates is alone in its stack
+        pause_every = longest.epoch_steps if validate else None
+        steps_taken = 0
+        chunk_sums = []
+        validations = []
+        for chunk in chunks(plans, width, self._model.dtype, pause_every):
+            losses, correct = descent.run(chunk, self._config.check_cancelled)
+            chunk_sums.append(np.stack([losses, correct, chunk.counts]))
+            steps_taken += len(chunk.active)
+            ends_epoch = steps_taken % longest.epoch_steps == 0 or steps_taken == longest.steps
+            if validate and ends_epoch:
+                validations.append(validate(_params_of_lane(descent.params, 0)))
+
+        stacked_params = descent.params
+        sums = np.concatenate(chunk_sums, axis=1)  # (3, steps, lanes)
+        results = []
+        for position, plan in enumerate(plans):
+            lane_sums = sums[:, : plan.steps, position].copy()
+            epochs = self._epoch_metrics(lane_sums, plan.epoch_steps)
+            params = _params_of_lane(stacked_params, position)
+            results.append(_Trained(params=params, epochs=epochs, validations=validations))
+        return results
+
+    def _epoch_metrics(self, sums: Array, epoch_steps: int) -> list[Metrics]:
+        """Return the metrics of each epoch. ``sums`` is ``(3, steps)``: losses, correct answers and rows."""
+        epoch_starts = range(0, sums.shape[1], epoch_steps)
+        losses, correct, rows = np.add.reduceat(sums, epoch_starts, axis=1)
+        mean_losses = (losses / rows).tolist()
         if not self._model.is_classifier:
-            return [{"loss": loss} for loss in (losses / rows).tolist()]
-        pairs = zip((losses / rows).tolist(), (correct / rows).tolist(), strict=True)
-        return [{"loss": loss, "accuracy": accuracy} for loss, accuracy in pairs]
+            return [{"loss": loss} for loss in mean_losses]
+        accuracies = (correct / rows).tolist()
+        return [{"loss": loss, "accuracy": accuracy} for loss, accuracy in zip(mean_losses, accuracies, strict=True)]
 
-    def _alone(self, trainer: Any, config: TrainConfig) -> _Trained:
-        told: list[Metrics] = []
-        update = trainer.train(self._params, config.model_copy(update={"on_epoch": lambda _, each: told.append(each)}))
-        return _Trained(
-            params=update.params,
-            epochs=[{name: each[name] for name in each if not name.startswith(VALIDATION)} for each in told],
-            validations=[{name: each[name] for name in each if name.startswith(VALIDATION)} for each in told],
-        )
+    def _train_alone(self, trainer: Any, config: TrainConfig) -> _Trained:
+        """Train one client with its trainer's ordinary loop."""
+        epochs: list[Metrics] = []
+        validations: list[Metrics] = []
+
+        def on_epoch(_epoch: int, metrics: Metrics) -> None:
+            epochs.append({name: value for name, value in metrics.items() if not name.startswith(VALIDATION)})
+            validations.append({name: value for name, value in metrics.items() if name.startswith(VALIDATION)})
+
+        update = trainer.train(self._params, config.model_copy(update={"on_epoch": on_epoch}))
+        return _Trained(params=update.params, epochs=epochs, validations=validations)
+
+
+def _stacks(lanes: Sequence[_Lane]) -> list[list[int]]:
+    """Return the positions of the untrained lanes, in lists that can train together, each with the most steps first.
+
+    The lanes of a stack have batches of one length. A lane that validates has to pause after each of its epochs, so it
+    gets a stack of its own.
+    """
+    untrained = [position for position, lane in enumerate(lanes) if lane.trained is None]
+    untrained.sort(key=lambda position: lanes[position].plan.steps, reverse=True)
+    stacks: dict[tuple[int, int], list[int]] = {}
+    for position in untrained:
+        lane = lanes[position]
+        reserved_for = position if lane.validate else -1
+        stacks.setdefault((lane.plan.rows, reserved_for), []).append(position)
+    return [stacks[key] for key in sorted(stacks)]
+
+
+def _params_of_lane(stacked: Params, position: int) -> Params:
+    return {name: array[position] for name, array in stacked.items()}

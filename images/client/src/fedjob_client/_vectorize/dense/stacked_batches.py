@@ -1,6 +1,6 @@
 """Lay the mini-batches of several clients side by side, so that a built-in model can train them all at once.
 
-Each client gets the same rows, in the same order, as it would get alone. A `Plan` describes one client's training, and
+Each client gets the same rows, in order, as it would get alone. A `BatchPlan` describes one client's training, and
 a `Chunk` holds some consecutive steps of all clients; a client's position in it is its *lane*. Short batches are padded
 with rows of weight 0. For example, 5 examples in batches of 4 give two steps, with the weights ``[1, 1, 1, 1]`` and
 ``[1, 0, 0, 0]``.
@@ -23,7 +23,7 @@ PADDING: Final = -1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class BatchPlan:
     """One client's training."""
 
     examples: Split
@@ -60,39 +60,54 @@ class Chunk:
     """For each step, the number of clients that take it. They are the first."""
 
 
-def chunks(plans: Sequence[Plan], lanes: int, dtype: np.dtype[Any], most_steps: int | None = None) -> Iterator[Chunk]:
-    """Yield all steps of plans with equal `Plan.rows`, the longest first; lanes beyond the plans stay empty."""
-    first, ends = plans[0], np.array([plan.steps for plan in plans])
-    rows, features = first.rows, first.examples.x.shape[1]
+def chunks(
+    plans: Sequence[BatchPlan], lanes: int, dtype: np.dtype[Any], most_steps: int | None = None
+) -> Iterator[Chunk]:
+    """Yield all steps of plans with equal `BatchPlan.rows`, the longest first; lanes beyond the plans stay empty."""
+    first = plans[0]
+    ends = np.array([plan.steps for plan in plans])
+    rows = first.rows
+    features = first.examples.x.shape[1]
     length = max(CHUNK_VALUES // (lanes * rows * max(features, 1)), 1)
-    sources, begin = [_Rows(plan) for plan in plans], 0
+    sources = [_BatchRows(plan) for plan in plans]
+    begin = 0
     while begin < ends[0]:
-        steps = min(length, ends[0] - begin, most_steps - begin % most_steps if most_steps else length)
+        steps = min(length, ends[0] - begin)
+        if most_steps:
+            steps_until_pause = most_steps - begin % most_steps
+            steps = min(steps, steps_until_pause)
         x = np.zeros((steps, lanes, rows, features), dtype)
-        y, weights = np.zeros(x.shape[:3], first.examples.y.dtype), np.zeros(x.shape[:3], dtype)
+        y = np.zeros(x.shape[:3], first.examples.y.dtype)
+        weights = np.zeros(x.shape[:3], dtype)
         counts = np.zeros(x.shape[:2], np.int64)
         for lane, plan in enumerate(plans):
-            if (own := min(steps, ends[lane] - begin)) <= 0:
+            lane_steps = min(steps, ends[lane] - begin)
+            if lane_steps <= 0:
                 break
-            numbers = sources[lane].take(own)
+            numbers = sources[lane].take(lane_steps)
             is_real = numbers != PADDING
             numbers = np.where(is_real, numbers, numbers[:, :1]).ravel()  # a row that the step uses anyway
-            x[:own, lane] = plan.examples.x[numbers].reshape(own, rows, features)
-            y[:own, lane] = labels = plan.examples.y[numbers].reshape(own, rows)
-            weights[:own, lane] = np.take(plan.class_weights, labels) * is_real if plan.class_weights else is_real
-            counts[:own, lane] = is_real.sum(axis=1)
+            x[:lane_steps, lane] = plan.examples.x[numbers].reshape(lane_steps, rows, features)
+            labels = plan.examples.y[numbers].reshape(lane_steps, rows)
+            y[:lane_steps, lane] = labels
+            weights[:lane_steps, lane] = (
+                np.take(plan.class_weights, labels) * is_real if plan.class_weights else is_real
+            )
+            counts[:lane_steps, lane] = is_real.sum(axis=1)
         yield Chunk(x=x, y=y, weights=weights, counts=counts, active=np.count_nonzero(counts, axis=1).tolist())
         begin += steps
 
 
-class _Rows:
+class _BatchRows:
     """The row numbers of one client's batches."""
 
-    def __init__(self, plan: Plan) -> None:
-        self._epochs, self._left = _epochs(plan), np.zeros((0, plan.rows), np.int64)
+    def __init__(self, plan: BatchPlan) -> None:
+        self._epochs = _epochs(plan)
+        self._left = np.zeros((0, plan.rows), np.int64)
 
     def take(self, steps: int) -> Array:
-        parts, count = [self._left], len(self._left)
+        parts = [self._left]
+        count = len(self._left)
         while count < steps:
             parts.append(next(self._epochs))
             count += len(parts[-1])
@@ -101,9 +116,11 @@ class _Rows:
         return whole[:steps]
 
 
-def _epochs(plan: Plan) -> Iterator[Array]:
-    examples, steps = len(plan.examples), plan.epoch_steps
-    padding, epochs = np.full(steps * plan.rows - examples, PADDING), epochs_of(plan.config, examples)
+def _epochs(plan: BatchPlan) -> Iterator[Array]:
+    examples = len(plan.examples)
+    steps = plan.epoch_steps
+    padding = np.full(steps * plan.rows - examples, PADDING)
+    epochs = epochs_of(plan.config, examples)
     if steps == 1:  # a full batch is not shuffled
         yield from repeat(np.concatenate([np.arange(examples), padding])[None], epochs)
         return

@@ -40,12 +40,15 @@ class StackedDescent:
     def __init__(
         self, model: Model, params: Params, config: TrainConfig, corrections: Sequence[Mapping[str, Any] | None]
     ) -> None:
-        self._model, self._config, self._settings = model, config, optimizer_settings(config)
+        self._model = model
+        self._config = config
+        self._settings = optimizer_settings(config)
         weights = sorted((name for name in params if name.startswith("w")), key=lambda name: (len(name), name))
         self._layers = [(name, f"b{name[1:]}") for name in weights]
         self._shapes = {name: params[name].shape for layer in self._layers for name in layer}
         start = self._flat(params)
-        self._start, self._vectors = self._placed(start), self._placed(np.tile(start, (len(corrections), 1)))
+        self._start = self._placed(start)
+        self._vectors = self._placed(np.tile(start, (len(corrections), 1)))
         self._gradients = self.library.zeros_like(self._vectors)
         self._corrections = None
         if any(corrections):
@@ -79,8 +82,10 @@ class StackedDescent:
         """Return a function that sets the gradients of the first copies for a step, and notes their metrics."""
         shares = chunk.weights / np.maximum(chunk.counts, 1).astype(chunk.weights.dtype)[..., None]
         x, y, shares = map(self._placed, (chunk.x, chunk.y, shares))
-        self._losses, self._hits = self.library.zeros_like(shares), self.library.zeros_like(shares)
-        params, gradients = self._matrices(self._vectors), self._matrices(self._gradients)
+        self._losses = self.library.zeros_like(shares)
+        self._hits = self.library.zeros_like(shares)
+        params = self._matrices(self._vectors)
+        gradients = self._matrices(self._gradients)
         classes = self._placed(np.arange(params[-1][1].shape[-1]))
         matmul = self.library.matmul
 
@@ -91,7 +96,8 @@ class StackedDescent:
                 outputs += biases[:lanes]
                 inputs.append(outputs if weights is params[-1][0] else outputs.clip(min=0))
             delta, losses, hits = self._output(inputs.pop(), y[step, :lanes], classes)
-            self._losses[step, :lanes], self._hits[step, :lanes] = losses, hits
+            self._losses[step, :lanes] = losses
+            self._hits[step, :lanes] = hits
             delta *= shares[step, :lanes, :, None]
             for layer in reversed(range(len(params))):
                 matmul(inputs[layer].swapaxes(1, 2), delta, out=gradients[layer][0][:lanes])
@@ -109,9 +115,11 @@ class StackedDescent:
 
     def _output(self, scores: Any, y: Any, classes: Any) -> tuple[Any, Any, Any]:
         """Return for each row the derivative of its loss by its scores, its loss, and whether it is correct."""
-        model, library = self._model, self.library
+        model = self._model
+        library = self.library
         if isinstance(model, SoftmaxModel):
-            hits, is_own = scores.argmax(-1) == y, y[..., None] == classes
+            hits = scores.argmax(-1) == y
+            is_own = y[..., None] == classes
             scores -= library.amax(scores, -1)[..., None]
             exponentials = library.exp(scores)
             total = exponentials.sum(-1)
@@ -128,7 +136,10 @@ class StackedDescent:
         return -slopes[..., None], losses, hits
 
     def _step(self, active: int) -> None:
-        vectors, step, settings, config = self._vectors[:active], self._gradients[:active], self._settings, self._config
+        vectors = self._vectors[:active]
+        step = self._gradients[:active]
+        settings = self._settings
+        config = self._config
         moments = [each[:active] for each in self._moments]
         self._steps += 1
         if config.proximal_mu:
@@ -157,14 +168,18 @@ class StackedDescent:
         return np.concatenate(parts, dtype=self._model.dtype)
 
     def _parts(self, vectors: Any) -> dict[str, Any]:
-        parts, begin = {}, 0
+        parts = {}
+        begin = 0
         for name, shape in self._shapes.items():
-            parts[name] = vectors[:, begin : (begin := begin + int(np.prod(shape)))]
+            end = begin + int(np.prod(shape))
+            parts[name] = vectors[:, begin:end]
+            begin = end
         return parts
 
     def _matrices(self, vectors: Any) -> list[tuple[Any, Any]]:
         """Return views of each layer's weights ``(copies, inputs, outputs)`` and biases ``(copies, 1, outputs)``."""
-        parts, lanes = self._parts(vectors), len(vectors)
+        parts = self._parts(vectors)
+        lanes = len(vectors)
         return [
             (parts[weights].reshape(lanes, self._shapes[weights][0], parts[biases].shape[1]), parts[biases][:, None])
             for weights, biases in self._layers

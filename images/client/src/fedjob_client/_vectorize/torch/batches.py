@@ -31,11 +31,16 @@ def is_indexed(loader: Any) -> bool:
 def indexed_epoch(loader: Any) -> Iterator[Any]:
     """Yield the batches of such a loader, with the same use of random numbers. Nothing else holds their memory."""
     _WORKERS_SEED.random_(generator=loader.generator)
-    order, size, tensors = _order(loader.sampler), loader.batch_size, loader.dataset.tensors
+    order = _order(loader.sampler)
+    size = loader.batch_size
+    tensors = loader.dataset.tensors
     if loader.drop_last:
         order = order[: len(order) - len(order) % size]
     total = order.shape[0]
-    rows = size * max(1, GATHERED_BYTES // max(1, size * sum(item.nbytes // (item.shape[0] or 1) for item in tensors)))
+    row_bytes = sum(item.nbytes // (item.shape[0] or 1) for item in tensors)
+    batch_bytes = max(1, size * row_bytes)
+    batches_per_piece = max(1, GATHERED_BYTES // batch_bytes)
+    rows = size * batches_per_piece
     for first in range(0, total, rows):
         piece = order if rows >= total else order[first : first + rows]
         sizes = [min(size, total - at) for at in range(first, min(total, first + rows), size)]
@@ -45,7 +50,8 @@ def indexed_epoch(loader: Any) -> Iterator[Any]:
 
 def _order(sampler: Any) -> Any:
     """Return the rows of an epoch, for the usual shuffle without a list in between."""
-    rows, generator = len(sampler.data_source), getattr(sampler, "generator", None)
+    rows = len(sampler.data_source)
+    generator = getattr(sampler, "generator", None)
     if generator is None or sampler.replacement or sampler.num_samples != rows:
         return torch.tensor(list(sampler), dtype=torch.int64, device="cpu")
     order = torch.randperm(rows, generator=generator, device="cpu")
@@ -55,7 +61,8 @@ def _order(sampler: Any) -> Any:
 
 def watched_epoch(loader: Iterable[Any], model: Any) -> Iterator[Any]:
     """Yield the batches of any loader; raise `SettingsError` if it calls the module, which is not being trained."""
-    layers, end = set(model.modules()), object()
+    layers = set(model.modules())
+    end = object()
     with _without(layers):
         batches = iter(loader)
     while True:

@@ -117,13 +117,14 @@ class Code:
     @classmethod
     def of(cls, kind: type) -> "Code":
         """Begin with a class of trainer."""
-        own = (base for base in kind.__mro__ if base not in TorchTrainer.__mro__)
-        return cls(frozenset(base.__module__.partition(".")[0] for base in own) - set(sys.stdlib_module_names))
+        user_classes = (base for base in kind.__mro__ if base not in TorchTrainer.__mro__)
+        return cls(frozenset(base.__module__.partition(".")[0] for base in user_classes) - set(sys.stdlib_module_names))
 
     def reach(self, trainer: Any) -> Reach:
         """Describe a trainer; raise `SettingsError` if that is impossible."""
         while True:
-            known, walk = len(self.names), _Walk(self)
+            known = len(self.names)
+            walk = _Walk(self)
             try:
                 walk.value(trainer)
             except RecursionError as error:
@@ -245,8 +246,9 @@ class _Walk:
     def _function(self, function: Any) -> None:
         self.tokens.append(_Same(function.__code__))
         if self._code.is_own(function.__globals__.get("__name__")):
-            names, found = self._code.learn(function.__code__), function.__globals__
-            self._named([(name, found[name]) for name in names if name in found])
+            names = self._code.learn(function.__code__)
+            namespace = function.__globals__
+            self._named([(name, namespace[name]) for name in names if name in namespace])
             # A function may import a module itself.
             self._named(
                 [(name, sys.modules[name]) for name in names if name in sys.modules and self._code.is_own(name)]

@@ -19,7 +19,7 @@ import torch
 
 from fedjob_client._vectorize.torch.batches import copied, described, watched_epoch
 from fedjob_client._vectorize.torch.captured_state import Reach
-from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client._vectorize.torch.program import Ref, block_of
 from fedjob_client._vectorize.torch.recording import Library, Recording, generators_restored, step_of
 from fedjob_client._vectorize.torch.replay import Replay
@@ -66,11 +66,11 @@ class _Outcome:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Comparison:
+class ReplayComparison:
     """A recording, and a batch for which it is to stand in. Comparing changes neither trainer nor generators."""
 
     trainer: Any
-    layout: Layout
+    layout: BlockLayout
     library: Library
     reach: Reach
     recording: Recording
@@ -159,7 +159,7 @@ class Comparison:
             self.layout.load(self.trainer.model)
 
 
-def compare_first_batches(trainer: Any, layout: Layout, library: Library, batch_size: int) -> bool:
+def compare_first_batches(trainer: Any, layout: BlockLayout, library: Library, batch_size: int) -> bool:
     """Raise `SettingsError` if the first batches of a trainer are replayed wrongly. Return whether it has any."""
     has_compared = False
     with generators_restored(trainer.device):
@@ -181,7 +181,7 @@ def compare_first_batches(trainer: Any, layout: Layout, library: Library, batch_
             recording = shelf[description]
             if recording.program.is_skipped:
                 continue
-            comparison = Comparison(
+            comparison = ReplayComparison(
                 trainer=trainer,
                 layout=layout,
                 library=library,

@@ -13,11 +13,11 @@ from typing import Any, Final
 from fedjob_client._gpu import named
 from fedjob_client._vectorize.interface import StackedUpdates
 from fedjob_client._vectorize.torch.comparison import compare_first_batches
-from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client._vectorize.torch.optimizer import Optimizer
 from fedjob_client._vectorize.torch.recording import Library
 from fedjob_client._vectorize.torch.refusals import check_parameters, check_trainer, refusal
-from fedjob_client._vectorize.torch.steps import Batch, Flush, Steps
+from fedjob_client._vectorize.torch.steps import Batch, ClientSteps, Flush
 from fedjob_client._vectorize.torch.training import Training
 from fedjob_client._vectorize.torch.wide import WIDTH
 from fedjob_client.torch._determinism import reproducible
@@ -25,7 +25,7 @@ from fedjob_client.trainer import Metrics, Params, TrainConfig
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limits:
+class LaneLimits:
     """Beyond these a client trains alone. Like all that decides it, they involve no other client."""
 
     weights: int
@@ -37,14 +37,14 @@ class Limits:
     """The batches and random numbers that wait for the other clients."""
 
 
-ON_CPU: Final = Limits(weights=64_000, elements_per_call=3_000, elements=2_000_000)
-ON_GPU: Final = Limits(weights=1_000_000, elements_per_call=200_000, elements=8_000_000, lane_bytes=16 << 20)
+ON_CPU: Final = LaneLimits(weights=64_000, elements_per_call=3_000, elements=2_000_000)
+ON_GPU: Final = LaneLimits(weights=1_000_000, elements_per_call=200_000, elements=8_000_000, lane_bytes=16 << 20)
 STEP_BYTES: Final = 1000
 """Python's objects for a step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Lane:
+class TorchLane:
     """A client with the steps that it has still to take, or with its result."""
 
     examples: int
@@ -65,10 +65,11 @@ class TorchGroup:
 
     def __init__(self, trainer: Any, params: Params, config: TrainConfig) -> None:
         check_trainer(trainer, config)
-        self._kind, self._config = type(trainer), config
+        self._kind = type(trainer)
+        self._config = config
         self._limits = ON_CPU if trainer.device.type == "cpu" else ON_GPU
         with named("training on the GPU"), reproducible():
-            self._layout = layout = Layout.of(trainer, params)
+            self._layout = layout = BlockLayout.of(trainer, params)
             name = ("recordings", self._kind, *layout.keys)
             self._library: Library = trainer.context.once(name, lambda: Library(self._kind))
             self._library.check_trusted()
@@ -79,7 +80,7 @@ class TorchGroup:
                 self._library.is_checked = compare_first_batches(trainer, layout, self._library, config.batch_size)
         self.width = WIDTH if sum(ref.span for ref in layout.refs) <= self._limits.weights else 1
 
-    def lane(self, trainer: Any, config: TrainConfig) -> Lane:
+    def lane(self, trainer: Any, config: TrainConfig) -> TorchLane:
         """List a client's steps. Take them at once if it gains nothing from the others, or if they are too many."""
         check_trainer(trainer, config)
         self._library.check_trusted()
@@ -88,26 +89,31 @@ class TorchGroup:
                 f"the clients have trainers of the classes {self._kind.__name__} and {type(trainer).__name__}"
             )
         layout = self._layout
-        given = {layout.slots[name]: array for name, array in (config.correction or {}).items() if name in layout.slots}
-        correction = {slot: layout.flat(slot, array) for slot, array in given.items() if slot in layout.learned}
+        by_slot = {
+            layout.slots[name]: array for name, array in (config.correction or {}).items() if name in layout.slots
+        }
+        correction = {slot: layout.flat(slot, array) for slot, array in by_slot.items() if slot in layout.learned}
         with named("training on the GPU"), reproducible():
-            steps = Steps(trainer, config, layout, self._library)
+            steps = ClientSteps(trainer, config, layout, self._library)
             rest = iter(steps)
             pending, is_complete = self._listed(rest) if self.width > 1 else ([], False)
             if is_complete:
-                return Lane(
+                return TorchLane(
                     examples=steps.examples,
                     epochs=steps.epochs,
                     steps=steps.steps,
                     pending=pending,
                     correction=correction,
                 )
-            steps.copies, training = False, Training(layout, self._optimizer)
+            steps.copies = False
+            training = Training(layout, self._optimizer)
             values = training.alone(chain(pending, rest), correction).values
             metrics = training.tally.epochs(0, steps.epochs)
-        return Lane(examples=steps.examples, epochs=steps.epochs, steps=steps.steps, values=values, metrics=metrics)
+        return TorchLane(
+            examples=steps.examples, epochs=steps.epochs, steps=steps.steps, values=values, metrics=metrics
+        )
 
-    def train(self, lanes: Sequence[Lane]) -> StackedUpdates:
+    def train(self, lanes: Sequence[TorchLane]) -> StackedUpdates:
         """Train the clients that have not trained alone, and return the updates of all."""
         self._library.check_trusted()
         training = Training(self._layout, self._optimizer)
@@ -115,11 +121,12 @@ class TorchGroup:
             if len(lanes) == 1 and lanes[0].values is not None:
                 values = lanes[0].values
             else:
-                pending, corrections = [lane.pending for lane in lanes], [lane.correction for lane in lanes]
+                pending = [lane.pending for lane in lanes]
+                corrections = [lane.correction for lane in lanes]
                 values = training.together(pending, corrections, self._is_wide, self._config.check_cancelled)
                 for at, lane in enumerate(lanes):
-                    for block, own in zip(values, lane.values or (), strict=False):
-                        block[at] = own[0]
+                    for block, trained_alone in zip(values, lane.values or (), strict=False):
+                        block[at] = trained_alone[0]
             deltas = self._layout.deltas(values)
             epochs = [lane.metrics or training.tally.epochs(at, lane.epochs) for at, lane in enumerate(lanes)]
         sizes = [self._optimizer.step_sizes(lane.steps) for lane in lanes] if self._optimizer.is_corrected else None
@@ -128,7 +135,9 @@ class TorchGroup:
 
     def _listed(self, steps: Iterator[Batch | Flush]) -> tuple[list[Batch | Flush], bool]:
         """Return a client's first steps, and whether these are all and gain from the other clients."""
-        listed, size, keys = [], 0, set()
+        listed = []
+        size = 0
+        keys = set()
         for step in steps:
             listed.append(step)
             if isinstance(step, Batch):

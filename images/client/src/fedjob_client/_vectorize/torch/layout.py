@@ -20,7 +20,7 @@ from fedjob_client.trainer import Params
 
 
 @dataclass(frozen=True, kw_only=True)
-class Layout:
+class BlockLayout:
     """A round's model. Tied tensors have several names, and one block."""
 
     refs: Sequence[Ref]
@@ -35,27 +35,27 @@ class Layout:
     params: Params
 
     @classmethod
-    def of(cls, trainer: Any, params: Params) -> "Layout":
+    def of(cls, trainer: Any, params: Params) -> "BlockLayout":
         """Load a model into a trainer, and describe it."""
         trainer.load(params)
         tensors = tensors_of(trainer.model)
         keys = {entry.name: entry.key for entry in trainer._fedjob_fates}  # noqa: SLF001 - this package is a part of the trainer
         first = {id(tensors[keys[name]]): keys[name] for name in sorted(params)}  # recordings outlast a round
-        own = [tensors[key] for key in first.values()]
-        refs = [Ref.of(slot, tensor) for slot, tensor in enumerate(own)]
-        for key, tensor, ref in zip(first.values(), own, refs, strict=True):
+        distinct = [tensors[key] for key in first.values()]
+        refs = [Ref.of(slot, tensor) for slot, tensor in enumerate(distinct)]
+        for key, tensor, ref in zip(first.values(), distinct, refs, strict=True):
             _check_tensor(key, tensor, ref)
         for key, tensor in trainer.model.named_parameters():
             if tensor.requires_grad and id(tensor) not in first:
                 raise refusal(f"the parameter {key} is trained, but the job's model lacks it")
-        if not any(tensor.requires_grad for tensor in own):
+        if not any(tensor.requires_grad for tensor in distinct):
             raise refusal("all parameters are frozen")
         return cls(
             refs=refs,
             keys=list(first.values()),
             slots={name: list(first).index(id(tensors[keys[name]])) for name in params},
-            learned=[slot for slot, tensor in enumerate(own) if tensor.requires_grad],
-            start=[tensor.detach().as_strided((tensor.numel(),), (1,)).clone() for tensor in own],
+            learned=[slot for slot, tensor in enumerate(distinct) if tensor.requires_grad],
+            start=[tensor.detach().as_strided((tensor.numel(),), (1,)).clone() for tensor in distinct],
             params=params,
         )
 
@@ -65,17 +65,18 @@ class Layout:
 
     def tensors(self, model: Any) -> list[Any]:
         """Return the tensor of each block in a client's module."""
-        found = []
+        tensors = []
         for key in self.keys:
-            owner, (*path, name) = vars(model), key.split(".")  # a module's getattr is slow
+            owner = vars(model)  # a module's getattr is slow
+            *path, name = key.split(".")
             for part in path:
                 owner = getattr(owner.get("_modules", {}).get(part), "__dict__", {})
             tensor = owner.get("_parameters", {}).get(name)
             tensor = owner.get("_buffers", {}).get(name) if tensor is None else tensor
             if not isinstance(tensor, torch.Tensor):
                 raise refusal(f"{key} is not a parameter or a buffer of each client's module")
-            found.append(tensor)
-        return found
+            tensors.append(tensor)
+        return tensors
 
     def load(self, model: Any) -> list[Any]:
         """Copy the round's model into a client's module, and return its tensors."""
@@ -100,7 +101,8 @@ class Layout:
         """Return the updates for blocks whose first axis has the clients."""
         deltas = {}
         for name, slot in self.slots.items():
-            ref, block = self.refs[slot], values[slot]
+            ref = self.refs[slot]
+            block = values[slot]
             is_real = block.is_floating_point()
             block = block - self.start[slot] if is_real else block
             array = block.as_strided((len(block), *ref.shape), (block.stride(0), *ref.strides)).cpu().numpy()

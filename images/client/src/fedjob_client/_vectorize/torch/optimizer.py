@@ -12,12 +12,12 @@ from typing import Any
 import torch
 
 from fedjob_client._sgd import StepSize, needs_sgd
-from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client.trainer import TrainConfig
 
 
 @dataclass(slots=True)
-class Rows:
+class StackedState:
     """The state of some clients during a training. Each tensor has a row for each client."""
 
     values: list[Any]
@@ -28,17 +28,21 @@ class Rows:
     bound: dict[Any, dict[int, Any]] = field(default_factory=dict)
     """For the latest replays, their views of the values."""
 
-    def take(self, lanes: Sequence[int]) -> "Rows":
+    def take(self, lanes: Sequence[int]) -> "StackedState":
         """Copy some clients."""
         index = torch.tensor(lanes, device=self.values[0].device)
         others = {key: item.index_select(0, index) for key, item in self.others.items()}
-        return Rows([item.index_select(0, index) for item in self.values], others, [self.steps[at] for at in lanes])
+        return StackedState(
+            [item.index_select(0, index) for item in self.values], others, [self.steps[at] for at in lanes]
+        )
 
-    def put(self, lanes: Sequence[int], rows: "Rows") -> None:
+    def put(self, lanes: Sequence[int], rows: "StackedState") -> None:
         """Replace some clients."""
         index = torch.tensor(lanes, device=self.values[0].device)
-        for own, item in zip((*self.values, *self.others.values()), (*rows.values, *rows.others.values()), strict=True):
-            own.index_copy_(0, index, item)
+        for target, item in zip(
+            (*self.values, *self.others.values()), (*rows.values, *rows.others.values()), strict=True
+        ):
+            target.index_copy_(0, index, item)
         for at, steps in zip(lanes, rows.steps, strict=True):
             self.steps[at] = steps
 
@@ -46,9 +50,12 @@ class Rows:
 class Optimizer:
     """The manifest's optimizer, with FedProx's term and an algorithm's correction."""
 
-    def __init__(self, trainer: Any, layout: Layout, config: TrainConfig) -> None:
-        self._layout, self._mu, self._name = layout, config.proximal_mu, config.optimizer.name
-        self.rate, self.accumulates = config.learning_rate, (config.gradient_accumulation or 1) > 1
+    def __init__(self, trainer: Any, layout: BlockLayout, config: TrainConfig) -> None:
+        self._layout = layout
+        self._mu = config.proximal_mu
+        self._name = config.optimizer.name
+        self.rate = config.learning_rate
+        self.accumulates = (config.gradient_accumulation or 1) > 1
         self.is_corrected = config.correction is not None
         has_options = self._name != "SGD" or bool(config.optimizer.parameters)
         # The real one checks the options, and knows their defaults. Creating it imports the compiler, for seconds.
@@ -58,35 +65,38 @@ class Optimizer:
         self.is_plain = not (has_options or self._mu or self.accumulates or self.is_corrected)
         """True if a step only subtracts the gradient."""
 
-    def start(self, corrections: Sequence[Mapping[int, Any]]) -> Rows:
+    def start(self, corrections: Sequence[Mapping[int, Any]]) -> StackedState:
         """Return the round's model for each of some clients."""
         values = [block.repeat(len(corrections), 1) for block in self._layout.start]
-        wanted = {
-            "first": self._name != "SGD" or self._options.get("momentum"),
-            "second": self._name != "SGD",
-            "sum": self.accumulates,
-            "correction": self.is_corrected,
-        }
-        kinds = [kind for kind, is_wanted in wanted.items() if is_wanted]
+        is_adam = self._name != "SGD"
+        kinds = []
+        if is_adam or self._options.get("momentum"):
+            kinds.append("first")
+        if is_adam:
+            kinds.append("second")
+        if self.accumulates:
+            kinds.append("sum")
+        if self.is_corrected:
+            kinds.append("correction")
         others = {(kind, slot): torch.zeros_like(values[slot]) for kind in kinds for slot in self._layout.learned}
         for lane, correction in enumerate(corrections):
             for slot, block in correction.items():
                 others["correction", slot][lane] = block
-        return Rows(values, others, [0] * len(corrections))
+        return StackedState(values, others, [0] * len(corrections))
 
-    def add(self, rows: Rows, gradients: Mapping[int, Any], examples: Sequence[int]) -> None:
+    def add(self, rows: StackedState, gradients: Mapping[int, Any], examples: Sequence[int]) -> None:
         """Keep the gradients of batches for a later step."""
         for slot, gradient in gradients.items():
             rows.others["sum", slot].addcmul_(gradient, _column(examples, gradient))
 
-    def step_with_sums(self, rows: Rows, slots: Sequence[int], examples: Sequence[int]) -> None:
+    def step_with_sums(self, rows: StackedState, slots: Sequence[int], examples: Sequence[int]) -> None:
         """Step with the mean of the kept gradients."""
         sums = {slot: rows.others["sum", slot] for slot in slots}
         self.step(rows, {slot: total / _column(examples, total) for slot, total in sums.items()})
         for total in sums.values():
             total.zero_()
 
-    def step(self, rows: Rows, gradients: Mapping[int, Any]) -> None:
+    def step(self, rows: StackedState, gradients: Mapping[int, Any]) -> None:
         """Step the parameters that have a gradient. These are not changed, since several may share their memory."""
         rows.steps[:] = [steps + 1 for steps in rows.steps]
         for slot in self._layout.learned if self.is_corrected else gradients:
@@ -96,25 +106,32 @@ class Optimizer:
                 gradient = gradient.add(value - self._layout.start[slot], alpha=self._mu)
             if self.is_corrected:
                 gradient = gradient + rows.others["correction", slot]
-            if (decay := self._options.get("weight_decay")) and self._name == "AdamW":
+            decay = self._options.get("weight_decay")
+            if decay and self._name == "AdamW":
                 value.mul_(1 - self.rate * decay)
             elif decay:
                 gradient = gradient.add(value, alpha=decay)
-            (self._sgd if self._name == "SGD" else self._adam)(rows, slot, gradient)
+            if self._name == "SGD":
+                self._sgd(rows, slot, gradient)
+            else:
+                self._adam(rows, slot, gradient)
 
     def step_sizes(self, steps: int) -> dict[str, float]:
         """Return `Update.step_sizes` after some steps."""
-        size, options = StepSize(), self._options
+        size = StepSize()
+        options = self._options
         for _ in range(steps):
-            momentum, dampening = options.get("momentum", 0), options.get("dampening", 0)
+            momentum = options.get("momentum", 0)
+            dampening = options.get("dampening", 0)
             size.step(self.rate, momentum, dampening, nesterov=options.get("nesterov", False))
         return {
             name: size.distance for name, slot in self._layout.slots.items() if steps and slot in self._layout.learned
         }
 
-    def _sgd(self, rows: Rows, slot: int, gradient: Any) -> None:
+    def _sgd(self, rows: StackedState, slot: int, gradient: Any) -> None:
         if momentum := self._options.get("momentum"):
-            velocity, dampening = rows.others["first", slot].mul_(momentum), self._options["dampening"]
+            velocity = rows.others["first", slot].mul_(momentum)
+            dampening = self._options["dampening"]
             if dampening:  # which spares the first step
                 velocity.addcmul_(gradient, _column([1 - dampening * (steps > 1) for steps in rows.steps], gradient))
             else:
@@ -122,7 +139,7 @@ class Optimizer:
             gradient = gradient.add(velocity, alpha=momentum) if self._options["nesterov"] else velocity
         rows.values[slot].add_(gradient, alpha=-self.rate)
 
-    def _adam(self, rows: Rows, slot: int, gradient: Any) -> None:
+    def _adam(self, rows: StackedState, slot: int, gradient: Any) -> None:
         first, second = self._options["betas"]
         mean = rows.others["first", slot].lerp_(gradient, 1 - first)
         square = rows.others["second", slot].mul_(second).addcmul_(gradient, gradient, value=1 - second)

@@ -83,7 +83,7 @@ class Draw(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Program:
-    """The step for one shape of batch. The model's tensors are its first blocks, in the order of `Layout.tensors`."""
+    """The step for one shape of batch. Its first blocks are the model's tensors, as `BlockLayout` orders them."""
 
     key: bytes
     """Equal for programs that compute the same from their inputs."""
@@ -124,7 +124,8 @@ def storage_id(tensor: Any) -> int:
 @contextmanager
 def new_memory(*, is_filled: bool) -> Iterator[None]:
     """Choose whether the deterministic mode fills each new tensor with NaN, which takes time."""
-    before, _FLAGS.fill_uninitialized_memory = _FLAGS.fill_uninitialized_memory, is_filled
+    before = _FLAGS.fill_uninitialized_memory
+    _FLAGS.fill_uninitialized_memory = is_filled
     try:
         yield
     finally:

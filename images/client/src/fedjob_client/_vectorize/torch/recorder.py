@@ -120,7 +120,8 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
     def __torch_dispatch__(
         self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
-        named, name = kwargs or {}, func.overloadpacket.__name__
+        named = kwargs or {}
+        name = func.overloadpacket.__name__
         if name == "lift_fresh":  # torch.tensor and torch.from_numpy
             self.literals[self._add(args[0], varies=False).slot] = block_of(args[0].detach()).clone()
             return args[0]
@@ -176,7 +177,8 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
 
     def _draw(self, call: Call, args: Sequence[Any], named: Mapping[str, Any]) -> Any:
         """Make random numbers an input of the step."""
-        name, refs = call.op.overloadpacket.__name__, call.refs
+        name = call.op.overloadpacket.__name__
+        refs = call.refs
         is_dropout = name == "native_dropout"
         shapes = 1 if name in _FILLING or name.endswith("_like") or is_dropout else 0
         if not (name in _FILLING or name in _DRAWING or is_dropout) or len(refs) != shapes:
@@ -193,7 +195,8 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
             self._drawn(call, result)
             return result
         # On a GPU, dropout is one operation. Its result for ones is the factor of each value.
-        factor, dropped = self._drawn(call, result[0].clone()), self._result(result[0], varies=True)
+        factor = self._drawn(call, result[0].clone())
+        dropped = self._result(result[0], varies=True)
         self.calls.append(Call(aten.mul.Tensor, (refs[0], factor), {}, results=(dropped,)))
         self.calls.append(Call(aten.ne.Scalar, (factor, 0), {}, results=(self._result(result[1], varies=True),)))
         return result
@@ -215,7 +218,8 @@ class _Escapes(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
     def __torch_function__(
         self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
-        name, named = getattr(func, "__name__", ""), kwargs or {}
+        name = getattr(func, "__name__", "")
+        named = kwargs or {}
         if name in _TO_PYTHON:
             self._recorder.read(args[:1], f".{name}()")
         if name == "__set__" and getattr(getattr(func, "__self__", None), "__name__", "") in ("data", "grad"):
@@ -239,7 +243,8 @@ def _covers(outer: Any, inner: Any) -> bool:
         return False
     if outer.storage_offset() == inner.storage_offset() and outer.is_contiguous() and inner.is_contiguous():
         return bool(inner.numel() <= outer.numel())
-    first, size = inner.storage_offset() - outer.storage_offset(), span_of(inner.shape, inner.stride())
+    first = inner.storage_offset() - outer.storage_offset()
+    size = span_of(inner.shape, inner.stride())
     return bool(first >= 0 and (not size or first + size <= span_of(outer.shape, outer.stride())))
 
 

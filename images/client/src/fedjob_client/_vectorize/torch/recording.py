@@ -19,7 +19,7 @@ import xxhash
 
 from fedjob_client._vectorize.torch.batches import copied, described
 from fedjob_client._vectorize.torch.captured_state import Code, Reach
-from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client._vectorize.torch.program import Program, Ref
 from fedjob_client._vectorize.torch.recorder import Recorder
 from fedjob_client._vectorize.torch.refusals import refusal
@@ -75,11 +75,13 @@ class Library:
     def shelf(self, reach: Reach) -> dict[Any, Recording]:
         """Return the recordings for trainers like one, by the description of the batch."""
         if self._calls > KEPT_CALLS:
-            self._shelves, self._programs, self._calls = {}, {}, 0
+            self._shelves = {}
+            self._programs = {}
+            self._calls = 0
             self.sampling.forget_programs()
         return self._shelves.setdefault(reach.tokens, {})
 
-    def record(self, trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int) -> Recording:
+    def record(self, trainer: Any, layout: BlockLayout, reach: Reach, batch: Any, rows: int) -> Recording:
         """Record a step, which leaves the trainer and the random number generators as they are.
 
         Raises:
@@ -120,7 +122,7 @@ def step_of(trainer: Any, parameters: Sequence[Any], batch: Any) -> tuple[Sequen
     return gradients, loss.detach(), partial(trainer.metrics, outputs.detach(), targets)
 
 
-def _recorded(trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int) -> Recording:
+def _recorded(trainer: Any, layout: BlockLayout, reach: Reach, batch: Any, rows: int) -> Recording:
     state = layout.tensors(trainer.model)
     tensors: list[Any] = []
     described(batch, tensors)
@@ -132,8 +134,8 @@ def _recorded(trainer: Any, layout: Layout, reach: Reach, batch: Any, rows: int)
     metrics: dict[str, Ref | float] = {}
     try:
         with recorder.recording():
-            found, loss, measure = step_of(trainer, [state[slot] for slot in learned], batch)
-            pairs = ((slot, item) for slot, item in zip(learned, found, strict=True) if item is not None)
+            raw_gradients, loss, measure = step_of(trainer, [state[slot] for slot in learned], batch)
+            pairs = ((slot, item) for slot, item in zip(learned, raw_gradients, strict=True) if item is not None)
             gradients = {slot: _gradient(recorder, layout.refs[slot], item) for slot, item in pairs}
             first = len(recorder.calls)
             metrics = _metrics(recorder, {"loss": loss, **measure()})
@@ -187,7 +189,8 @@ def _check_writes(recorder: Recorder, reach: Reach, model: Any, batch: range) ->
     """Refuse changes that a replay would lose. Return the blocks of BatchNorm's counters, which nothing reads."""
     if any(recorder.blocks[slot].before is not None for slot in batch):
         raise refusal("forward, loss or metrics changes the batch in place", "write x = x / 2 in place of x /= 2")
-    counters, unread = {id(item) for item in _unread(model)}, set()
+    counters = {id(item) for item in _unread(model)}
+    unread = set()
     for number, block in recorder.constants.items():
         if id(reach.tensors[number]) in counters:
             unread.add(block.slot)

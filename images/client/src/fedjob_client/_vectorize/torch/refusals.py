@@ -26,7 +26,8 @@ _GLOBAL_HOOKS: Final = (
 
 def refusal(cause: str, remedy: str | None = None) -> SettingsError:
     """Return the error for something that only the loop can do."""
-    return SettingsError(f"training.vectorize: {cause}; {f'{remedy}, or ' if remedy else ''}remove the setting")
+    alternative = f"{remedy}, or " if remedy else ""
+    return SettingsError(f"training.vectorize: {cause}; {alternative}remove the setting")
 
 
 def check_trainer(trainer: Any, config: TrainConfig) -> None:

@@ -58,7 +58,9 @@ class Replay:
     """
 
     def __init__(self, program: Program, state: Sequence[Ref], *, is_wide: bool, descends: bool) -> None:
-        self._program, self._is_wide, self._state = program, is_wide, len(state)
+        self._program = program
+        self._is_wide = is_wide
+        self._state = len(state)
         calls, updates = _descending(program, state) if descends else (list(program.calls), [])
         written = {slot for call in calls for slot in call.written}
         self._inputs = [ref.slot for ref in program.inputs]
@@ -93,7 +95,8 @@ class Replay:
 
     def bind(self, state: Sequence[Any]) -> dict[int, Any]:
         """Return the tensors that all steps on some blocks of a model use."""
-        blocks, lanes = dict(enumerate(state)), (WIDTH,) if self._is_wide else ()
+        blocks = dict(enumerate(state))
+        lanes = (WIDTH,) if self._is_wide else ()
         bound = {number: self._window(ref)(blocks) for ref, number in self._windows.items()}
         for slot, literal in self._program.literals.items():
             bound[slot] = literal.reshape(1, -1).repeat(WIDTH if self._is_wide else 1, 1)
@@ -116,13 +119,13 @@ class Replay:
                 args[position] = getter(blocks)
             if named_getters:
                 named = named | {name: getter(blocks) for name, getter in named_getters}  # noqa: PLW2901
-            found = function(*args, **named)
+            output = function(*args, **named)
             if slot is not None:
-                blocks[slot] = found
+                blocks[slot] = output
             elif results:
-                found = found if isinstance(found, tuple | list) else (found,)
+                output = output if isinstance(output, tuple | list) else (output,)
                 for position, ref, is_contiguous in results:
-                    blocks[ref.slot] = conformed(found[position], ref, is_contiguous)
+                    blocks[ref.slot] = conformed(output[position], ref, is_contiguous)
             for unused in freed:
                 del blocks[unused]
         lanes = WIDTH if self._is_wide else 1
@@ -156,7 +159,10 @@ class Replay:
         return itemgetter(value.slot) if value in self._whole else self._window(value)
 
     def _window(self, ref: Ref) -> _Getter:
-        slot, shape, strides, offset = ref.slot, ref.shape, ref.strides, ref.offset
+        slot = ref.slot
+        shape = ref.shape
+        strides = ref.strides
+        offset = ref.offset
         if self._is_wide:
             return lambda blocks: (block := blocks[slot]).as_strided(
                 (WIDTH, *shape), (block.stride(0), *strides), block.storage_offset() + offset
@@ -195,7 +201,8 @@ def _descending(program: Program, state: Sequence[Ref]) -> tuple[list[Call], lis
 
     The gradient of a dense layer is a product, which BLAS adds to the weights without storing it.
     """
-    calls, updates = list(program.calls), []
+    calls = list(program.calls)
+    updates = []
     uses = [ref.slot for call in calls for ref in call.refs]
     uses += [ref.slot for ref in (*program.gradients.values(), *program.metrics.values()) if isinstance(ref, Ref)]
     for slot, gradient in program.gradients.items():

@@ -13,8 +13,8 @@ import torch
 
 from fedjob_client._vectorize.torch.batches import copied, described, indexed_epoch, is_indexed, watched_epoch
 from fedjob_client._vectorize.torch.captured_state import Reach
-from fedjob_client._vectorize.torch.comparison import Comparison
-from fedjob_client._vectorize.torch.layout import Layout
+from fedjob_client._vectorize.torch.comparison import ReplayComparison
+from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client._vectorize.torch.program import Draw, Program, block_of
 from fedjob_client._vectorize.torch.recording import Library, Recording
 from fedjob_client._vectorize.torch.refusals import check_parameters, refusal
@@ -45,11 +45,14 @@ class Flush(NamedTuple):
     rows: int
 
 
-class Steps:
+class ClientSteps:
     """Mirrors `TorchTrainer.train` with the default ``fit``."""
 
-    def __init__(self, trainer: Any, config: TrainConfig, layout: Layout, library: Library) -> None:
-        self._trainer, self._config, self._layout, self._library = trainer, config, layout, library
+    def __init__(self, trainer: Any, config: TrainConfig, layout: BlockLayout, library: Library) -> None:
+        self._trainer = trainer
+        self._config = config
+        self._layout = layout
+        self._library = library
         self.copies = True
         """True if the steps have to stay valid when the trainer changes its tensors."""
         self.examples = self.epochs = self.steps = 0
@@ -69,7 +72,8 @@ class Steps:
                 raise
 
     def _fit(self) -> Iterator[Batch | Flush]:
-        trainer, config = self._trainer, self._config
+        trainer = self._trainer
+        config = self._config
         trainer._fedjob_ensure_constructed()  # noqa: SLF001 - this package is a part of the trainer
         state = self._layout.load(trainer.model)  # make_loader may use it
         check_parameters(state)
@@ -107,7 +111,8 @@ class Steps:
         return min(full_batches, self._config.local_steps or full_batches)
 
     def _epoch(self, batches: Iterator[Any], epoch: int) -> Iterator[Batch | Flush]:
-        config, group = self._config, self._config.gradient_accumulation or 1
+        config = self._config
+        group = self._config.gradient_accumulation or 1
         _to_training(self._trainer.model)
         self._count = self._skipped = 0
         sizes: list[int] = []
@@ -146,7 +151,8 @@ class Steps:
             batch = on_device(trainer.device, batch)
         if looks_again:
             self._reach = self._library.code.reach(trainer)
-            self._shelf, self._constants = self._library.shelf(self._reach), {}
+            self._shelf = self._library.shelf(self._reach)
+            self._constants = {}
         tensors: list[Any] = []
         description = described(batch, tensors), rows == 1
         recording = self._shelf.get(description)
@@ -162,7 +168,7 @@ class Steps:
 
     def _compare(self, recording: Recording, batch: Any, rows: int) -> None:
         library = self._library
-        comparison = Comparison(
+        comparison = ReplayComparison(
             trainer=self._trainer,
             layout=self._layout,
             library=library,

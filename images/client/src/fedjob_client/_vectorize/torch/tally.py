@@ -39,8 +39,8 @@ class Tally:
         for batches, tensors in self._unread:
             columns = [tensor.tolist() for tensor in tensors]
             for lane, batch in batches.items():
-                found = (column[lane] if type(column) is list else column for column in columns)
+                lane_values = (column[lane] if type(column) is list else column for column in columns)
                 metrics = batch.program.metrics.items()
-                means = {name: next(found) if type(value) is Ref else value for name, value in metrics}
+                means = {name: next(lane_values) if type(value) is Ref else value for name, value in metrics}
                 self._means[lane, batch.epoch].add(means, batch.rows)
         self._unread.clear()

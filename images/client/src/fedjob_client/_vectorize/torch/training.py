@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import torch
 
-from fedjob_client._vectorize.torch.layout import Layout
-from fedjob_client._vectorize.torch.optimizer import Optimizer, Rows
+from fedjob_client._vectorize.torch.layout import BlockLayout
+from fedjob_client._vectorize.torch.optimizer import Optimizer, StackedState
 from fedjob_client._vectorize.torch.program import new_memory
 from fedjob_client._vectorize.torch.replay import Replay
 from fedjob_client._vectorize.torch.steps import Batch, Flush
@@ -26,11 +26,12 @@ BOUND_REPLAYS: Final = 16
 class Training:
     """One run of some clients from the round's model."""
 
-    def __init__(self, layout: Layout, optimizer: Optimizer) -> None:
-        self._layout, self._optimizer = layout, optimizer
+    def __init__(self, layout: BlockLayout, optimizer: Optimizer) -> None:
+        self._layout = layout
+        self._optimizer = optimizer
         self.tally = Tally()
 
-    def alone(self, steps: Iterable[Batch | Flush], correction: Mapping[int, Any]) -> Rows:
+    def alone(self, steps: Iterable[Batch | Flush], correction: Mapping[int, Any]) -> StackedState:
         """Train one client, as lane 0."""
         rows = self._optimizer.start([correction])
         with new_memory(is_filled=False):
@@ -59,9 +60,9 @@ class Training:
                     if isinstance(step, Flush) or is_wide(step):
                         alike[step.slots if isinstance(step, Flush) else step.program.key][lane] = step
                     else:
-                        own = rows.take([lane])
-                        self._step(own, {lane: step}, is_wide=False)
-                        rows.put([lane], own)
+                        lane_state = rows.take([lane])
+                        self._step(lane_state, {lane: step}, is_wide=False)
+                        rows.put([lane], lane_state)
                 for steps in alike.values():
                     self._wide_step(rows, steps, waiting=[lane for lane in queues if lane not in steps])
                 if done := [lane for lane, queue in queues.items() if not queue]:
@@ -70,14 +71,15 @@ class Training:
                     queues = {lane: queue for lane, queue in queues.items() if queue}
         return [block[: len(lanes)] for block in rows.values] if result is None else result.values
 
-    def _wide_step(self, rows: Rows, steps: Mapping[int, Any], waiting: Sequence[int]) -> None:
+    def _wide_step(self, rows: StackedState, steps: Mapping[int, Any], waiting: Sequence[int]) -> None:
         kept = rows.take(waiting) if waiting else None
         self._step(rows, steps, is_wide=True)
         if kept:
             rows.put(waiting, kept)
 
-    def _step(self, rows: Rows, steps: Mapping[int, Any], *, is_wide: bool) -> None:
-        optimizer, first = self._optimizer, next(iter(steps.values()))
+    def _step(self, rows: StackedState, steps: Mapping[int, Any], *, is_wide: bool) -> None:
+        optimizer = self._optimizer
+        first = next(iter(steps.values()))
         padded = [steps.get(lane, first) for lane in range(WIDTH)] if is_wide else [first]
         if isinstance(first, Flush):
             optimizer.step_with_sums(rows, first.slots, [step.rows for step in padded])

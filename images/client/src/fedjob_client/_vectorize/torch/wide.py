@@ -59,12 +59,12 @@ def _renumbered(call: Call) -> Call:
 def _tried(call: Call) -> Rule:
     if not call.refs:
         return partial(_once, call.op)
-    own: Rule | None
+    direct_rule: Rule | None
     if torch.Tag.pointwise in call.op.tags or call.op in _POINTWISE:
-        own = _pointwise(call)
+        direct_rule = _pointwise(call)
     else:
-        own = _RULES[call.op](call) if call.op in _RULES else None
-    for rule in (own, partial(_vmapped, call)):
+        direct_rule = _RULES[call.op](call) if call.op in _RULES else None
+    for rule in (direct_rule, partial(_vmapped, call)):
         if rule is not None and _is_even(call, rule):
             return rule
     return partial(one_by_one, call)
@@ -72,13 +72,15 @@ def _tried(call: Call) -> Rule:
 
 def one_by_one(call: Call, *args: Any, **named: Any) -> list[Any]:
     """Run an operation for each client, on copies: BLAS may round differently at another alignment."""
-    call, results, stacked = _with_numbers(call, named), [], _tensors((args, tuple(named.values())))
+    call = _with_numbers(call, named)
+    results = []
+    stacked = _tensors((args, tuple(named.values())))
     for lane in range(WIDTH):
-        own = {id(ref): _copy_of(ref, item[lane]) for ref, item in zip(call.refs, stacked, strict=True)}
-        results.append(list(leaves(call.run(lambda ref: own[id(ref)]))))  # noqa: B023 - called at once
+        copies = {id(ref): _copy_of(ref, item[lane]) for ref, item in zip(call.refs, stacked, strict=True)}
+        results.append(list(leaves(call.run(lambda ref: copies[id(ref)]))))  # noqa: B023 - called at once
         for ref, item in zip(call.refs, stacked, strict=True):
-            if ref.slot in call.written and not torch.equal(item[lane], own[id(ref)]):
-                item[lane].copy_(own[id(ref)])
+            if ref.slot in call.written and not torch.equal(item[lane], copies[id(ref)]):
+                item[lane].copy_(copies[id(ref)])
     return [ref and torch.stack([each[at] for each in results]) for at, ref in enumerate(call.results)]
 
 
@@ -100,18 +102,19 @@ def _once(op: Any, *args: Any, **named: Any) -> list[Any]:
 
 
 def _vmapped(call: Call, *args: Any, **named: Any) -> list[Any]:
-    call, refs = _with_numbers(call, named), call.refs
+    refs = call.refs
+    call = _with_numbers(call, named)
 
     def single(*tensors: Any) -> list[Any]:
-        own = dict(zip(map(id, refs), tensors, strict=True))
-        results = leaves(call.run(lambda ref: own[id(ref)]))
+        by_ref = dict(zip(map(id, refs), tensors, strict=True))
+        results = leaves(call.run(lambda ref: by_ref[id(ref)]))
         return [item for item, ref in zip(results, call.results, strict=False) if ref] or [tensors[0]]
 
     stacked = _tensors((args, tuple(named.values())))
     _check_indices(call, args)
-    given = set(map(storage_id, stacked))  # a later operation may write to a result
-    found = (item.clone() if storage_id(item) in given else item for item in torch.vmap(single)(*stacked))
-    return [ref and next(found) for ref in call.results]
+    input_storages = set(map(storage_id, stacked))  # a later operation may write to a result
+    outputs = (item.clone() if storage_id(item) in input_storages else item for item in torch.vmap(single)(*stacked))
+    return [ref and next(outputs) for ref in call.results]
 
 
 def _check_indices(call: Call, args: Sequence[Any]) -> None:
@@ -127,7 +130,8 @@ def _check_indices(call: Call, args: Sequence[Any]) -> None:
 
 def _pointwise(call: Call) -> Rule:
     refs = call.refs
-    rank, device = max(len(ref.shape) for ref in refs), max(refs, key=lambda ref: ref.device.type != "cpu").device
+    rank = max(len(ref.shape) for ref in refs)
+    device = max(refs, key=lambda ref: ref.device.type != "cpu").device
     if all(len(ref.shape) == rank and ref.device == device for ref in refs):
         return call.op  # type: ignore[no-any-return]
     real = next((ref.dtype for ref in refs if ref.shape and ref.dtype.is_floating_point), None)
@@ -246,9 +250,9 @@ def _passes(call: Call, rule: Rule, generator: Any, trial: int) -> bool:
         return block.as_strided((WIDTH, *ref.shape), (block.stride(0), *ref.strides), ref.offset)
 
     named = {name: resolved(value, stacked) for name, value in call.named.items()}
-    found = list(leaves(rule(*resolved(call.args, stacked), **named)))
+    actual = list(leaves(rule(*resolved(call.args, stacked), **named)))
     expected = list(leaves(call.run(lambda ref: single[ref.slot].as_strided(ref.shape, ref.strides, ref.offset))))
-    pairs = [(found[at], expected[at]) for at, ref in enumerate(call.results) if ref]
+    pairs = [(actual[at], expected[at]) for at, ref in enumerate(call.results) if ref]
     pairs += [(blocks[slot], single[slot]) for slot in call.written]
     return all(_agree(ours[lanes], theirs) for ours, theirs in pairs)
 
@@ -260,7 +264,12 @@ def _made_up(ref: Ref, generator: Any, *, is_signed: bool) -> Any:
     if not (ref.dtype.is_floating_point or ref.dtype is torch.bool):
         return torch.zeros(ref.shape, dtype=ref.dtype, device=ref.device)  # valid as any index
     values = torch.rand(ref.shape, generator=generator, dtype=torch.float64, device="cpu")
-    values = values < 0.5 if ref.dtype is torch.bool else 4 * values - 2 if is_signed else 0.9 * values + 0.05
+    if ref.dtype is torch.bool:
+        values = values < 0.5
+    elif is_signed:
+        values = 4 * values - 2
+    else:
+        values = 0.9 * values + 0.05
     return values.to(ref.device, ref.dtype)
 
 
@@ -269,6 +278,7 @@ def _agree(stacked: Any, single: Any) -> bool:
         return False
     if not single.numel():
         return True
-    stacked, single = stacked.double().nan_to_num(1e30, 2e30, -2e30), single.double().nan_to_num(1e30, 2e30, -2e30)
+    stacked = stacked.double().nan_to_num(1e30, 2e30, -2e30)
+    single = single.double().nan_to_num(1e30, 2e30, -2e30)
     largest = float(single.abs().where(single.abs() < 1e30, 0).max())
     return bool((stacked == stacked[0]).all()) and torch.allclose(stacked[0], single, 1e-3, 1e-4 * (largest + 1))

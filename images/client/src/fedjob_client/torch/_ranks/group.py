@@ -32,7 +32,8 @@ BUCKET_BYTES: Final = 32 << 20
 def joined(file: str, rank: int, ranks: int, device: Any) -> Iterator[None]:
     """Form the default process group through a file. Its connections stay on the loopback interface."""
     with _environment(_private_network()):
-        hook, store = sys.excepthook, distributed.FileStore(file, ranks)
+        hook = sys.excepthook
+        store = distributed.FileStore(file, ranks)
         backend = "nccl" if device.type == "cuda" else "gloo"
         distributed.init_process_group(backend, store=store, rank=rank, world_size=ranks, timeout=MEETING)
         sys.excepthook = hook  # PyTorch wraps it each time
@@ -94,14 +95,16 @@ class Rank:
     """One rank's view of a trainer. All ranks call the same methods in the same order; the first sends its tensors."""
 
     def __init__(self, trainer: Any, precision: Callable[[], AbstractContextManager[Any]]) -> None:
-        self._trainer, self._precision = trainer, precision
+        self._trainer = trainer
+        self._precision = precision
         self._wrapped = DistributedDataParallel(_Objective(trainer), find_unused_parameters=True)
         self._unchecked = CHECKED_BATCHES if distributed.get_rank() == 0 else 0
         self._buckets = _buckets([item for item in trainer.model.parameters() if item.requires_grad])
 
     def add_gradient(self, part: Any, weight: float, sums: Means | None, *, is_last: bool) -> None:
         """Add the gradient of a part's weighted loss, if there is a part; with ``is_last``, average over the ranks."""
-        trainer, found = self._trainer, []
+        trainer = self._trainer
+        results = []
 
         def weighted_loss() -> Any:
             if part is None:
@@ -109,14 +112,14 @@ class Rank:
             with self._precision():
                 outputs, targets = trainer.forward(on_device(trainer.device, part))
                 loss = trainer.loss(outputs, targets)
-            found.append((outputs.detach(), targets, loss.detach()))
+            results.append((outputs.detach(), targets, loss.detach()))
             return loss * weight
 
         with nullcontext() if is_last else self._wrapped.no_sync():
             self._wrapped(weighted_loss).backward()
         if sums is None:
             return
-        for outputs, targets, loss in found:
+        for outputs, targets, loss in results:
             sums.add({"loss": loss, **trainer.metrics(outputs, targets)}, trainer.count(part))
             if self._unchecked:
                 self._unchecked -= 1

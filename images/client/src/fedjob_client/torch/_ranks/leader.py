@@ -41,7 +41,8 @@ def on_ranks(trainer: Any, stepper: Stepper, devices: Sequence[Any], config: Tra
         ClientError: The trainer cannot train on several devices, or a rank has failed.
     """
     _check(trainer, stepper)
-    others, ranks = processes(), len(devices)
+    others = processes()
+    ranks = len(devices)
     others.start(ranks - 1)
     copy = replica.packed(trainer)
     # The stack is left after the watch: leaving the group could wait for ranks, unless they are stopped before.
@@ -50,9 +51,9 @@ def on_ranks(trainer: Any, stepper: Stepper, devices: Sequence[Any], config: Tra
             others.tell(rank, _beginning(copy, rank, devices, file, config))
         others.answers()
         stack.enter_context(group.joined(file, 0, ranks, trainer.device))
-        own = group.Rank(trainer, partial(in_precision, trainer.device, config.mixed_precision))
-        stack.callback(own.close)
-        yield _SplitLoop(trainer, stepper, own, ranks)
+        first_rank = group.Rank(trainer, partial(in_precision, trainer.device, config.mixed_precision))
+        stack.callback(first_rank.close)
+        yield _SplitLoop(trainer, stepper, first_rank, ranks)
         for rank in range(1, ranks):
             others.tell(rank, End())
         stack.close()
@@ -90,7 +91,8 @@ def _beginning(trainer: bytes, rank: int, devices: Sequence[Any], file: str, con
 
 def _check(trainer: Any, stepper: Stepper) -> None:
     """Refuse what would get only a part of its gradient."""
-    parameters, problem = set(trainer.model.parameters()), None
+    parameters = set(trainer.model.parameters())
+    problem = None
     groups = getattr(stepper.optimizer, "param_groups", ())
     if any(item not in parameters for each in groups for item in each["params"]):
         problem = "the optimizer has parameters outside self.model; move them into it"
@@ -105,19 +107,22 @@ def _check(trainer: Any, stepper: Stepper) -> None:
 class _SplitLoop(Loop):
     def __init__(self, trainer: Any, stepper: Stepper, own: group.Rank, ranks: int) -> None:
         super().__init__(trainer, stepper)
-        self._own, self._ranks = own, ranks
+        self._own = own
+        self._ranks = ranks
         self._min_rows = 2 if _single_rows.batch_norms(trainer.model) else 1
         self._is_averaged = False
         stepper.around_step = self._around_step
 
     @override
     def _train(self, batch: Any, sums: Means | None) -> bool:
-        count, stepper = self._trainer.count, self._stepper
+        count = self._trainer.count
+        stepper = self._stepper
         parts = [part for part in parts_of(batch, self._ranks, count, min_rows=self._min_rows) if count(part)]
         if len(parts) < 2:
             return super()._train(batch, sums)
         stepper.batch()
-        weight = stepper.weigh(examples := count(batch)) / examples
+        examples = count(batch)
+        weight = stepper.weigh(examples) / examples
         self._add_gradients([(part, weight * count(part)) for part in parts], sums, is_last=stepper.is_due)
         if stepper.is_due:
             stepper.step()

@@ -33,7 +33,7 @@ class RankError(Exception):
 
 
 @dataclass(slots=True, kw_only=True)
-class _Child:
+class _RankProcess:
     rank: int
     process: "subprocess.Popen[bytes]"
     connection: Connection
@@ -45,15 +45,15 @@ class Processes:
     """The ranks from 1 on."""
 
     def __init__(self) -> None:
-        self._children: list[_Child] = []
+        self._children: list[_RankProcess] = []
 
     @property
     def ids(self) -> list[int]:
-        """Their process ids."""
+        """The process ids of the helper processes."""
         return [child.process.pid for child in self._children]
 
     def start(self, count: int) -> None:
-        """Have so many running."""
+        """Make sure that ``count`` helper processes are running."""
         if not IS_UNIX:
             raise SettingsError("gpus: training on several needs Linux or macOS; set gpus: 1, or use WSL 2")
         if len(self._children) != count or any(child.process.poll() is not None for child in self._children):
@@ -61,7 +61,7 @@ class Processes:
             self._children.extend(map(_started, range(1, count + 1)))
 
     def stop(self) -> None:
-        """End them."""
+        """Kill the helper processes, and wait for their end."""
         self._kill()
         for child in self._children:
             child.process.wait()
@@ -69,18 +69,19 @@ class Processes:
         self._children = []
 
     def tell(self, rank: int, message: object) -> None:
-        """Send a message to one."""
+        """Send a message to one rank."""
         send(self._children[rank - 1].connection, message)
 
     def answers(self) -> list[Any]:
         """Wait for a message of each; raise `EOFError` or `OSError` if one has failed."""
-        found = []
+        answers = []
         for child in self._children:
-            found.append(answer := receive(child.connection))
+            answer = receive(child.connection)
+            answers.append(answer)
             if isinstance(answer, Failure):
                 child.failure = answer
                 raise EOFError  # noqa: TRY004 - it has ended
-        return found
+        return answers
 
     @contextmanager
     def watched(self, check_cancelled: Callable[[], None], abort: Callable[[], None]) -> Iterator[None]:
@@ -90,7 +91,8 @@ class Processes:
             Cancelled: The training was cancelled.
             ClientError: A rank has raised or died.
         """
-        is_done, raised = threading.Event(), list[Exception]()
+        is_done = threading.Event()
+        raised = list[Exception]()
 
         def watch() -> None:
             while not is_done.wait(WATCH_SECONDS):
@@ -113,7 +115,11 @@ class Processes:
                 watcher.join()
         except BaseException as error:
             may_follow = isinstance(error, Exception) and not isinstance(error, Cancelled | ClientError)
-            cause = raised[0] if raised else self._first_failure() if may_follow else None
+            cause: Exception | None = None
+            if raised:
+                cause = raised[0]
+            elif may_follow:
+                cause = self._first_failure()
             self.stop()
             abort()
             if cause is None:
@@ -145,13 +151,13 @@ class Processes:
 
 @cache
 def processes() -> Processes:
-    """Return those of this process, which the clients of a host share."""
-    found = Processes()
-    atexit.register(found.stop)
-    return found
+    """Return the helper processes, which all clients in this process share."""
+    helpers = Processes()
+    atexit.register(helpers.stop)
+    return helpers
 
 
-def _started(rank: int) -> _Child:
+def _started(rank: int) -> _RankProcess:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         process = subprocess.Popen(  # noqa: S603 - our own program
@@ -169,10 +175,10 @@ def _started(rank: int) -> _Child:
             pass_fds=[theirs.fileno()],
             **DETACHED,
         )
-        return _Child(rank=rank, process=process, connection=Connection(ours.detach()))
+        return _RankProcess(rank=rank, process=process, connection=Connection(ours.detach()))
 
 
-def _has_died(child: _Child) -> bool:
+def _has_died(child: _RankProcess) -> bool:
     """Read a rank's last messages, and return whether it has ended by itself without a `Failure`."""
     with suppress(EOFError, OSError):
         while child.failure is None and child.connection.poll():

@@ -57,7 +57,7 @@ def unpacked(data: bytes, device: Any) -> Any:
     """Undo `packed` on a device."""
     kind, values = pickle.loads(data)  # noqa: S301 - from the parent process
     trainer = object.__new__(kind)
-    vars(trainer).update(_Unpickler(io.BytesIO(values), trainer, device).load())
+    vars(trainer).update(_ReplicaUnpickler(io.BytesIO(values), trainer, device).load())
     for layer in trainer.model.modules():
         if isinstance(layer, torch.nn.RNNBase):
             layer.flatten_parameters()  # cuDNN wants them in one block
@@ -66,11 +66,11 @@ def unpacked(data: bytes, device: Any) -> Any:
 
 def _dumped(trainer: Any, value: Any) -> bytes:
     stream = io.BytesIO()
-    _Pickler(stream, trainer).dump(value)
+    _ReplicaPickler(stream, trainer).dump(value)
     return stream.getvalue()
 
 
-class _Pickler(pickle.Pickler):
+class _ReplicaPickler(pickle.Pickler):
     def __init__(self, stream: io.BytesIO, trainer: Any) -> None:
         super().__init__(stream, pickle.HIGHEST_PROTOCOL)
         self._trainer = trainer
@@ -103,10 +103,11 @@ class _Pickler(pickle.Pickler):
         return "tensor", id(item), form, values, item.requires_grad, isinstance(item, torch.nn.Parameter)
 
 
-class _Unpickler(pickle.Unpickler):
+class _ReplicaUnpickler(pickle.Unpickler):
     def __init__(self, stream: io.BytesIO, trainer: Any, device: Any) -> None:
         super().__init__(stream)
-        self._trainer, self._device = trainer, device
+        self._trainer = trainer
+        self._device = device
         self._tensors: dict[int, Any] = {}
 
     @override
