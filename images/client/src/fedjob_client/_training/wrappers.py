@@ -1,4 +1,4 @@
-"""Look through the wrappers that a client puts around the job's trainer. No other module tests for their classes.
+"""Look through the wrappers that a client puts around the job's trainer.
 
 The *inner* trainer is the one that the job names: a built-in one, or the user's. It has up to two wrappers::
 
