@@ -4,7 +4,6 @@ from typing import Final
 
 MOVED: Final[dict[str, list[str]]] = {
     # These modules still exist, and have given some of their names to the listed ones.
-    "fedjob": ["._cli.output", "._errors", "._compat.commands"],
     ".__main__": [
         "._cli.commands.options",
         "._cli.commands.managing",
@@ -14,6 +13,7 @@ MOVED: Final[dict[str, list[str]]] = {
         "._cli.commands.running",
         "._engine.security",
     ],
+    "fedjob": ["._cli.output", "._errors", "._compat.commands"],
     # These modules have no file. With one successor, both paths give the same module object.
     "._cli.released": ["._compat.commands"],
     "._results.forecast": ["._results.privacy_forecast"],

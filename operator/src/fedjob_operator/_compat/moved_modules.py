@@ -6,6 +6,8 @@ MOVED: Final[dict[str, list[str]]] = {
     # These modules still exist, and have given some of their names to the listed ones.
     "._adapters.kube.documents": ["._adapters.kube.pod_view", "._adapters.kube.nesting", "._adapters.kube.errors"],
     "._adapters.kube.pods": ["._adapters.kube.pod_cache", "._adapters.kube.hold_ups"],
+    "._api.resolve": ["._compat.job_kinds"],
+    "._api.volumes": ["._validation.volumes"],
     "._build.pods": ["._build.merging", "._build.claims", "._build.services", "._build.queues"],
     "._core.decide": ["._core.lifecycle.acceptance"],
     "._core.scheduling.pods": ["._core.state.gpus", "._core.scheduling.replacements"],
@@ -20,8 +22,15 @@ MOVED: Final[dict[str, list[str]]] = {
         "fedjob_protocol._statistics.evaluation",
     ],
     "._core.steps.hosts": ["._compat.steps"],
+    "._core.steps.rounds": [
+        "._core.steps.intents",
+        "._core.steps.tasks",
+        "._core.steps.retries",
+        "._core.steps.opening",
+    ],
     "._core.steps.secure_totals": ["._compat.steps"],
     "._reconcile": ["._performer"],
+    "._validation.rules": ["._validation.changes", "._validation.contradictions", "._validation.parameters"],
     # These modules have no file. With one successor, both paths give the same module object.
     "._report.forest": ["._report.forest_plot"],
     "._report.study": ["._report.job_results"],

@@ -6,6 +6,7 @@ MOVED: Final[dict[str, list[str]]] = {
     # These modules still exist, and have given some of their names to the listed ones.
     "._datasets.registry": ["._checks.shares"],
     "._datasets.table": ["._datasets.csv_table", "._datasets.reading.limits"],
+    "._lifecycle.attributes": ["._compat.lifecycle"],
     "._policy.policy": ["._compat.renamed"],
     "._program.routes": [
         "._compat.step_routes",
@@ -15,6 +16,7 @@ MOVED: Final[dict[str, list[str]]] = {
     ],
     "._program.service": ["._compat.runners"],
     "._secure.job": ["._compat.runners"],
+    "._tables.statistics": ["._tables.label_leaks"],
     "._tasks.evaluations": ["._compat.runners", "._program.steps"],
     "._tasks.trainer_thread": ["._lifecycle.loaded"],
     "._tasks.transfer.aggregator": [
@@ -24,6 +26,7 @@ MOVED: Final[dict[str, list[str]]] = {
         "._compat.runners",
     ],
     ".app": ["._compat.runners"],
+    ".builtin": ["._tables.workload"],
     ".data": [],
     ".flower": [
         ".flower._takeover",
