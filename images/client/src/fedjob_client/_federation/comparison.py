@@ -4,13 +4,12 @@ Under secure aggregation, the comparison stays in the site's state folder instea
 The functions raise `ClientError`.
 """
 
-from contextlib import suppress
-
-from fedjob_client._baseline.kept import find, latest_of
+from fedjob_client._baseline.kept import find
 from fedjob_client._baseline.reading import Comparison
-from fedjob_client._federation.approval.records import JobRecord, JobStore
+from fedjob_client._federation.approval.comparison import kept_comparison
+from fedjob_client._federation.approval.records import JobStore
 from fedjob_client._federation.folder import AgentFolder
-from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.errors import SettingsError
 
 
 def comparison_of(folder: AgentFolder, job: str) -> Comparison:
@@ -24,14 +23,3 @@ def comparison_of(folder: AgentFolder, job: str) -> Comparison:
     raise SettingsError(
         f"this site has no comparison of job {record.notice.name}; {needs}, and otherwise it is in the report"
     )
-
-
-def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
-    """Return the comparison of a federation's job, which may continue a job with another id."""
-    analysis = None
-    with suppress(RefusedError):  # this version cannot read it, and so has not run it
-        analysis = JobStore(folder).analysis(record.notice.uid, record.notice.analysis)
-    if record.clash or analysis is None or not analysis.config.keeps_comparison:
-        return None
-    rounds = latest_of(folder.state_dir, analysis.config.job_uid)
-    return Comparison.of(rounds.read()) if rounds else None

@@ -13,11 +13,11 @@ from typing import Any
 
 from fedjob_client._federation.approval.assessment import Assessment, assess, if_approved
 from fedjob_client._federation.approval.code_review import review_lines
+from fedjob_client._federation.approval.comparison import kept_comparison
 from fedjob_client._federation.approval.description import changes, described, section
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._federation.approval.rosters import other_rosters
 from fedjob_client._federation.approval.trial import findings
-from fedjob_client._federation.comparison import kept_comparison
 from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
 from fedjob_client._federation.results import has_results
 from fedjob_client._policy.mandate import Mandate

@@ -1,0 +1,24 @@
+"""Find how a stored job's model compares with the one that the site has trained alone.
+
+Under secure aggregation, that comparison stays in the site's state folder. ``fedjob-client jobs`` and ``show`` print
+its summary, and ``compare`` the whole.
+"""
+
+from contextlib import suppress
+
+from fedjob_client._baseline.kept import latest_of
+from fedjob_client._baseline.reading import Comparison
+from fedjob_client._federation.approval.records import JobRecord, JobStore
+from fedjob_client._federation.folder import AgentFolder
+from fedjob_client.errors import RefusedError
+
+
+def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
+    """Return the comparison of a federation's job, which may continue a job with another id."""
+    analysis = None
+    with suppress(RefusedError):  # this version cannot read it, and so has not run it
+        analysis = JobStore(folder).analysis(record.notice.uid, record.notice.analysis)
+    if record.clash or analysis is None or not analysis.config.keeps_comparison:
+        return None
+    rounds = latest_of(folder.state_dir, analysis.config.job_uid)
+    return Comparison.of(rounds.read()) if rounds else None
