@@ -15,10 +15,11 @@ from tests.unit.client.builders import a_context
 CLIENT = ROOT / "images/client/src/fedjob_client"
 PROTOCOL = ROOT / "protocol/src/fedjob_protocol"
 MODULES_WITH_BASES = [
-    *(CLIENT / name for name in ("trainer.py", "torch/trainer.py", "sklearn.py", "builtin.py", "flower/client_app.py")),
-    *(PROTOCOL / name for name in ("algorithms/_interface.py", "declaration.py", "wire.py", "errors.py")),
+    *(CLIENT / name for name in ("trainer.py", "sklearn.py", "builtin.py")),
+    *(CLIENT / name for name in ("torch/_trainer.py", "flower/_client_app.py")),
+    *(PROTOCOL / name for name in ("algorithms/_interface.py", "declaration.py", "wire.py", "_codes/errors.py")),
     CLIENT / "errors.py",
-    *sorted(PROTOCOL.glob("strategies/[a-z]*.py")),
+    *sorted(PROTOCOL.glob("strategies/*.py")),
 ]
 """They are read, since some need a library to be imported."""
 USERS_NAME = re.compile(r"_(?!fedjob_|value_$)[a-zA-Z]\w*")  # an Enum has to set _value_
