@@ -36,7 +36,8 @@ PUSH_FLAGS = $(if $(PUSH),--push --sbom=true --provenance=mode=max --metadata-fi
 DIGEST = $$(sed -n 's/.*"containerimage.digest": "\(sha256:[0-9a-f]*\)".*/\1/p' build/$(1).json)
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
 # Paths of generated files.
-GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py crds charts/fedjob/files dist
+GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py protocol/src/fedjob_protocol/_schemas/regression_names.py \
+  crds charts/fedjob/files dist
 PROJECTS := VERSION hatch_build.py pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
 # Numba's last wheels for Intel Macs are for Python 3.13.
 INTEL_MAC := $(filter Darwin-x86_64,$(shell uname -s)-$(shell uname -m))

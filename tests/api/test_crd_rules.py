@@ -5,7 +5,7 @@ import re
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from fedjob_operator._validation.rules import spec_problems
+from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from tests.unit.operator.api_samples import document, job
 

@@ -30,7 +30,7 @@ SMALL_DISK, ENOUGH = "300k", "16m"
             for point, count in REFUSED.items()
             for nth in range(1, count + 1)
         ),
-        *(("fedjob", "status fsync", nth, error) for nth in (2, 4, 6, 8) for error in ERRORS),
+        *(("fedjob", "status fsync", nth, error) for nth in (3, 4, 7, 8, 11, 15) for error in ERRORS),
     ],
 )
 def test_a_disk_that_fails_temporarily_delays_the_job_and_loses_nothing(disturbed, program, point, nth, error):

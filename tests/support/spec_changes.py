@@ -6,7 +6,8 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._validation.rules import immutable_changes, spec_problems
+from fedjob_operator._validation.changes import immutable_changes
+from fedjob_operator._validation.contradictions import spec_problems
 
 GROUP = {"name": "a", "replicas": 5, "maxReplicas": 8}
 OWN = {"name": "b", "replicas": 2, "trainer": "my.module:Trainer", "data": {"path": "/b"}}

@@ -13,7 +13,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 import click
 from typing_extensions import override
 
-from fedjob_protocol._codes.packages import is_our_module
+from fedjob_protocol._packages import is_our_module
 
 if TYPE_CHECKING:
     from fedjob._api.run import Run

@@ -19,8 +19,8 @@ from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 from typing_extensions import override
 
-from fedjob_protocol._codes.packages import is_our_module
 from fedjob_protocol._field_descriptions import field_descriptions
+from fedjob_protocol._packages import is_our_module
 
 _PYDANTIC_VERSION: Final = tuple(int(number) for number in re.findall(r"\d+", VERSION)[:3])
 DEFERS_BUILDS: Final = _PYDANTIC_VERSION >= (2, 14, 3)

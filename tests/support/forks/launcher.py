@@ -18,6 +18,7 @@ from pathlib import Path
 
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._lazy_model import build_models
+from fedjob_protocol._registry.builtin import WORKLOAD_PARTS
 from fedjob_protocol._runtime.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
 from tests.support.forks.starts import Launcher, forking
 
@@ -28,7 +29,7 @@ PRELOADED = (
     "fedjob._cli.predict",
     "fedjob._cli.run",
     "fedjob._cli.init_tables",
-    "fedjob._cli.study",
+    "fedjob._cli.report",
     "fedjob_client._datasets.reading.delimited",
     "fedjob_client._datasets.reading.parquet",
     "fedjob_client._datasets.reading.workbook",
@@ -40,6 +41,11 @@ PRELOADED = (
     "fedjob._cli.handover",
     "fedjob_client._tables.trainer",
     "fedjob_operator._service",
+    "fedjob_client._checks.rehearsal",
+    "fedjob_client._federation.loop",
+    "fedjob_client._federation.joining",
+    "fedjob_client._federation.offer.profiling",
+    "fedjob_aggregator._federation.server",
     "uvicorn.loops.auto",
     "httptools",
     "rich.console",
@@ -55,6 +61,9 @@ def main():
     prepare_environment(os.environ)
     for module in PRELOADED:
         importlib.import_module(module)
+    for parts in WORKLOAD_PARTS.values():
+        for reference in parts.values():
+            pkgutil.resolve_name(reference)
     build_models()
     gc.freeze()
     del sys.path[0]  # the repository, which programs do not see

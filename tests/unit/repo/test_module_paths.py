@@ -4,8 +4,8 @@ import ast
 import importlib
 import re
 
-from fedjob_protocol._codes.packages import OUR_PACKAGES
 from fedjob_protocol._compat.old_names import MOVED
+from fedjob_protocol._packages import OUR_PACKAGES
 from tests.support.repository import DISTRIBUTIONS, ROOT, section, source_modules
 
 MODULES = source_modules()

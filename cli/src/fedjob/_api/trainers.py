@@ -15,7 +15,7 @@ from types import ModuleType
 from fedjob._api.cells import MAIN, module_source, refusal
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
-from fedjob_protocol._codes.packages import OUR_PACKAGES
+from fedjob_protocol._packages import OUR_PACKAGES
 from fedjob_protocol._registry.builtin import BUILT_IN, STRATEGIES
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy

@@ -101,7 +101,7 @@ def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
     for number, output in enumerate(outputs):
         title = _title(titles[number]) if titles else number
         line = f"  {title}: {text(output)}"
-        by_class = probabilities[number] if probabilities and shows_probabilities else ()
+        by_class = probabilities[number] if probabilities and shows_probabilities else []
         if by_class:
             line += f"  (probability {max(by_class):.3f})"
         if labels is not None:

@@ -22,7 +22,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.clients import client_group
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._messages.memory_probe import Need, NeedQuestion
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 from fedjob_protocol.config import Device

@@ -21,7 +21,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.acceptance import layout_problems
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._report.privacy import CERTIFICATE_ANNOTATION
-from fedjob_operator._validation.rules import immutable_changes
+from fedjob_operator._validation.changes import immutable_changes
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._runtime.process import utc_now
 

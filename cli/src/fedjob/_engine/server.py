@@ -51,7 +51,8 @@ from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import server_config
 from fedjob_operator._core.state.clients import external_groups
-from fedjob_operator._validation.rules import spec_problems, training_problems
+from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.parameters import training_problems
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.reasons import NO_QUORUM
 from fedjob_protocol._messages.registration import (

@@ -31,7 +31,8 @@ from fedjob_operator._api.spec import External
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
-from fedjob_operator._validation.rules import local_notes, spec_problems
+from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.rules import local_notes
 from fedjob_protocol._messages.registration import (
     REGISTRATION_TOKEN_VARIABLE,
     SessionSummary,

@@ -25,8 +25,8 @@ from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.privacy import privacy_problems
-from fedjob_operator._validation.rules import builtin_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._privacy.settings import MIN_PARTIES

@@ -32,7 +32,7 @@ from fedjob._manifest.request import CatalogueSource, FederationDraft, Offers, T
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import option
 from fedjob_operator._api.resolve import is_secure
-from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns

@@ -12,7 +12,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.clients import client_group, clients_per_pod
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
 from fedjob_operator._validation.vectorize import obstacle
 from fedjob_protocol.config import ClientConfig
 

@@ -17,8 +17,8 @@ from fedjob_operator._api.problems import Problem, field_model, field_names, pro
 from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.privacy import valueless_privacy
-from fedjob_operator._validation.rules import spec_problems
 from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
 
 

@@ -27,7 +27,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.rounds import training_config
+from fedjob_operator._core.steps.tasks import training_config
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions

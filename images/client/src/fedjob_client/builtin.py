@@ -40,9 +40,9 @@ from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.patients import count_patients, patient_total
 from fedjob_protocol._registry.builtin import MODELS, implementation
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.patients import count_patients, patient_total
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import MAX_LABELS

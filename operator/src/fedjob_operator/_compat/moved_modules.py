@@ -32,7 +32,6 @@ MOVED: Final[dict[str, list[str]]] = {
     "._reconcile": ["._performer"],
     "._validation.rules": ["._validation.changes", "._validation.contradictions", "._validation.parameters"],
     # These modules have no file. With one successor, both paths give the same module object.
-    "._report.forest": ["._report.forest_plot"],
     "._report.study": ["._report.job_results"],
     ".adapters": ["._adapters"],
     ".adapters.http": ["._adapters.http"],

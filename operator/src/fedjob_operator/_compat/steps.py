@@ -19,12 +19,12 @@ from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._statistics import evaluation as _evaluation
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol._statistics.known import STATISTICS
-from fedjob_protocol._statistics.survey import Survey
+from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
 from fedjob_protocol.wire import Message
 
-MAX_SURVEYED: Final = Survey.max_clients
+MAX_SURVEYED: Final = SurveyStatistic.max_clients
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

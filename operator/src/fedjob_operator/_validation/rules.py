@@ -19,8 +19,6 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import LateJoiners, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._validation.changes import immutable_changes as immutable_changes  # noqa: PLC0414 - re-exported
-from fedjob_operator._validation.contradictions import spec_problems as spec_problems  # noqa: PLC0414 - re-exported
 from fedjob_operator._validation.federation import unapprovable
 from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems

@@ -13,7 +13,7 @@ MOVED: Final[dict[str, list[str]]] = {
     "._study": [],
     "._study.estimability": ["._numerics.estimability"],
     "._study.parameters": ["._schemas.study_parameters"],
-    "._study.result": ["._schemas.study_result"],
+    "._study.result": ["._schemas.study_result", "._compat.renamed"],
     "._verdict": ["._records.baseline_verdict"],
     ".accumulator": ["._numerics.accumulator"],
     ".algorithms._averaging": ["._steps.averaging"],

@@ -35,7 +35,7 @@ _INVOLVED: Final = 1e-5
 """The weight from which a parameter counts as part of a direction."""
 
 
-class Basis(NamedTuple):
+class ColumnBasis(NamedTuple):
     """Coordinates in which the information at the start is the identity."""
 
     directions: Floats
@@ -57,7 +57,7 @@ class NewtonStep(NamedTuple):
     """``(parameters, flat directions)``: the directions that the step leaves out."""
 
 
-def basis_of(information: Floats, rows: int) -> Basis:
+def basis_of(information: Floats, rows: int) -> ColumnBasis:
     """Orthonormalise the parameters of standardised columns in their order, by the method of Gram and Schmidt."""
     size = len(information)
     directions = np.zeros((size, size))
@@ -74,7 +74,7 @@ def basis_of(information: Floats, rows: int) -> Basis:
         else:
             is_earlier = np.arange(size) < position
             causes.append((np.abs(direction) > _INVOLVED) & is_earlier)
-    return Basis(directions[:, :rank], np.array(causes, dtype=float).reshape(len(causes), size))
+    return ColumnBasis(directions[:, :rank], np.array(causes, dtype=float).reshape(len(causes), size))
 
 
 def newton_step(directions: Floats, score: Floats, information: Floats) -> NewtonStep:

@@ -600,6 +600,7 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
         takes_raw_inputs=True,
         has_open_label=True,
         uses_all_cores=True,
+        is_forest=True,
     ),
 }
 WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {"Study": "studies", "Boosting": "trees"}

@@ -141,7 +141,7 @@ class Characteristic(Answer):
     levels: tuple[Line, ...] = ()
     overall: Summary
     groups: tuple[Summary, ...] = ()
-    """For each of `Baseline.groups`; empty if a site withholds them."""
+    """For each of `TableOne.groups`; empty if a site withholds them."""
     standardised_difference: float | None = None
 
 
@@ -153,7 +153,7 @@ class Group(Answer):
     events: int | None = None
 
 
-class Baseline(Answer):
+class TableOne(Answer):
     """Table 1, of the analysed rows. Those with a gap in ``by`` are in no group."""
 
     events: int | None = None
@@ -237,7 +237,7 @@ class StudyResult(Answer):
     """Its other values; all of them in order for an ordinal model."""
     flow: Flow
     regression: Regression | None = None
-    baseline: Baseline | None = None
+    baseline: TableOne | None = None
     survival: Survival | None = None
     heterogeneity: tuple[Heterogeneity, ...] = ()
     warnings: tuple[Line, ...] = ()

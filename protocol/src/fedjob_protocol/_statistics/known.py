@@ -11,12 +11,12 @@ from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.evaluation import Evaluation
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
-from fedjob_protocol._statistics.survey import Survey
+from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._statistics.workload import StatisticsPart
 
 
 def _all_statistics() -> Iterator[Statistic[Any, Any]]:
-    yield Survey()
+    yield SurveyStatistic()
     yield Comparison()
     for part in all_parts("statistics", StatisticsPart):
         yield from part.statistics()

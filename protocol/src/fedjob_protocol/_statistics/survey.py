@@ -28,7 +28,7 @@ SurveyState: TypeAlias = Inquiry[Question, PooledSurvey]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Survey(Statistic[Question, PooledSurvey]):
+class SurveyStatistic(Statistic[Question, PooledSurvey]):
     """Asks again as long as the answers change the question; under masks, the manifest fixes the columns."""
 
     traits = Traits(trains=False, needs_all_sites=True, stops_itself=True)

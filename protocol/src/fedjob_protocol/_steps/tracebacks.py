@@ -16,7 +16,7 @@ from typing import Final
 
 from pydantic import ValidationError
 
-from fedjob_protocol._codes.packages import OUR_PACKAGES
+from fedjob_protocol._packages import OUR_PACKAGES
 
 _LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")), "<")
 """The beginnings of the file names of installed code, and of generated code such as ``<string>``."""

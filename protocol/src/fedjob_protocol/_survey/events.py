@@ -44,7 +44,7 @@ def miscounted(events: Collection[str], others: Collection[str]) -> Iterator[str
         yield "dead"
 
 
-def event_doubts(
+def event_warnings(
     name: str, events: Sequence[str], others: Sequence[str], *, is_stated: bool, parameters: str = "data.parameters"
 ) -> Iterator[str]:
     """Yield the warnings about an outcome of yes and no.

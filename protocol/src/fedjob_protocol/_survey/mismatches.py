@@ -17,7 +17,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey import examples as _examples
 from fedjob_protocol._survey import open_label, rules
 from fedjob_protocol._survey import warnings as _warnings
-from fedjob_protocol._survey.events import event_doubts
+from fedjob_protocol._survey.events import event_warnings as event_doubts
 from fedjob_protocol._survey.reader_warnings import reader_warnings
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
 from fedjob_protocol._survey.warnings import RECODE, leave_out

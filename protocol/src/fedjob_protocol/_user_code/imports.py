@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 
-class Need(IntEnum):
+class ImportCertainty(IntEnum):
     """Certainty that a module is imported."""
 
     SPARE = 0
@@ -26,7 +26,7 @@ class Need(IntEnum):
 class References:
     """The things that a module names."""
 
-    imports: list[tuple[str, Need]]
+    imports: list[tuple[str, ImportCertainty]]
     """Absolute names. The last part of one may be an attribute."""
     texts: set[str]
     """String constants, which may name files or modules."""
@@ -37,11 +37,11 @@ def references(source: bytes, path: str) -> References:
     """Parse the module at a path below the import folder; raise `SyntaxError` or `ValueError` if it is invalid."""
     tree = ast.parse(source, path)
     texts = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
-    imports = list(_imports(tree, path.split("/")[:-1], Need.CERTAIN))
+    imports = list(_imports(tree, path.split("/")[:-1], ImportCertainty.CERTAIN))
     return References(imports, texts, b"import_module" in source or b"__import__" in source)
 
 
-def _imports(node: ast.AST, package: list[str], need: Need) -> Iterator[tuple[str, Need]]:
+def _imports(node: ast.AST, package: list[str], need: ImportCertainty) -> Iterator[tuple[str, ImportCertainty]]:
     children = list(ast.iter_child_nodes(node))
     match node:
         case ast.expr():
@@ -54,9 +54,9 @@ def _imports(node: ast.AST, package: list[str], need: Need) -> Iterator[tuple[st
         case ast.If() if ast.unparse(node.test) in {"TYPE_CHECKING", "typing.TYPE_CHECKING", "__name__ == '__main__'"}:
             children = list(node.orelse)
         case ast.Try() if node.handlers:
-            need = min(need, Need.OPTIONAL)
+            need = min(need, ImportCertainty.OPTIONAL)
         case ast.stmt() if not isinstance(node, ast.ClassDef):
-            need = min(need, Need.LIKELY)
+            need = min(need, ImportCertainty.LIKELY)
         case _:
             pass
     for child in children:

@@ -28,9 +28,9 @@ from fedjob_protocol._numerics.estimability import (
     has_stalled,
     newton_step,
 )
+from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, Estimate, Fit, FitState, Inestimable
-from fedjob_protocol._tables.patients import patient_total
 from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import (

@@ -10,7 +10,7 @@ from fedjob._cluster.code.images import lacking, lacking_in_aggregator
 from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
-from fedjob_protocol._user_code.imports import Need
+from fedjob_protocol._user_code.imports import ImportCertainty
 from tests.support.own_code import write_files
 from tests.support.repository import ROOT
 
@@ -91,7 +91,11 @@ def test_cells_and_computed_imports_are_followed(tmp_path):
 
 def test_only_unconditional_imports_are_certain(tmp_path):
     main = "import a\ndef f(): import b\ntry: import c\nexcept ImportError: pass\nif __name__ == '__main__': import d"
-    assert select(tmp_path, {"main.py": main}).libraries == {"a": Need.CERTAIN, "b": Need.LIKELY, "c": Need.OPTIONAL}
+    assert select(tmp_path, {"main.py": main}).libraries == {
+        "a": ImportCertainty.CERTAIN,
+        "b": ImportCertainty.LIKELY,
+        "c": ImportCertainty.OPTIONAL,
+    }
 
 
 @pytest.mark.parametrize("image", ["client", "client-torch", "aggregator"])

@@ -15,8 +15,8 @@ from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.interface import Inquiry
-from fedjob_protocol._statistics.survey import Survey
-from fedjob_protocol._survey.events import event_doubts
+from fedjob_protocol._statistics.survey import SurveyStatistic
+from fedjob_protocol._survey.events import event_warnings as event_doubts
 from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._survey.rules import Sample, is_far
 from fedjob_protocol._tables.summary import Question, SurveyedSite
@@ -63,7 +63,7 @@ def surveyed(folder, tables, study=None, *, is_masked=False, model="logistic", l
 
     if not is_masked:
         return pool(answers(next_question(answers(Question()))), model)[0]
-    survey, preparation = result_of(Survey(model=model), Inquiry(question=Question(), is_masked=True), sites)
+    survey, preparation = result_of(SurveyStatistic(model=model), Inquiry(question=Question(), is_masked=True), sites)
     question = Comparison().question_after(survey, preparation)
     more = result_of(Comparison(), Inquiry(question=question, is_masked=True), sites)
     return SimpleNamespace(**{kind: (*getattr(survey, kind), *getattr(more, kind)) for kind in more.__slots__})

@@ -10,7 +10,7 @@ from fedjob_client.settings import Settings
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._statistics.evaluation import Evaluation, EvaluationSettings
 from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA, Inquiry
-from fedjob_protocol._statistics.survey import Survey
+from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, Totals
 from tests.support.cohorts import COLUMNS, cohorts, write_table
@@ -41,7 +41,7 @@ def table_site(file, columns, positive=1):
 
 def test_the_survey_gives_one_preparation_and_refuses_sums_that_do_not_fit(tmp_path):
     sites = [table_site(tmp_path / f"{name}.csv", columns) for name, columns in cohorts().items()]
-    survey, masked = Survey(model="logistic"), Inquiry(question=Question(), is_masked=True)
+    survey, masked = SurveyStatistic(model="logistic"), Inquiry(question=Question(), is_masked=True)
     _, preparation = result_of(survey, masked, sites)
     assert preparation.features == result_of(survey, Inquiry(question=Question()), sites)[1].features
     with pytest.raises(AlgorithmError, match="positive"):

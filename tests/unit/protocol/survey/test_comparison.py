@@ -14,7 +14,7 @@ from fedjob_client._tables.trainer import TableTrainer
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol._statistics.comparison import Comparison, PooledFigures
 from fedjob_protocol._statistics.interface import Inquiry
-from fedjob_protocol._statistics.survey import Survey
+from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._tables.summary import Question, SurveyedSite
 from fedjob_protocol.algorithms import DisclosureError
@@ -87,7 +87,7 @@ def plain(sites, model="logistic"):
 
 
 def masked(sites, model="logistic"):
-    survey, preparation = result_of(Survey(model=model), Inquiry(question=Question(), is_masked=True), sites)
+    survey, preparation = result_of(SurveyStatistic(model=model), Inquiry(question=Question(), is_masked=True), sites)
     question = PooledFigures.model_validate_json(Comparison().question_after(survey, preparation).model_dump_json())
     return kinds(survey, result_of(Comparison(), Inquiry(question=question, is_masked=True), sites))
 

@@ -10,7 +10,7 @@ from safetensors.numpy import save_file
 from fedjob_client._tables.workload import built_in_factory
 from fedjob_client.builtin import make_model
 from fedjob_client.errors import SettingsError
-from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers import libraries

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._validation.rules import builtin_problems, training_problems
+from fedjob_operator._validation.parameters import builtin_problems, training_problems
 from tests.unit.operator.api_samples import spec
 from tests.unit.operator.validation.test_privacy_rules import clients
 

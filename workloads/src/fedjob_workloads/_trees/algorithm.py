@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Final
 
 from typing_extensions import override
 
-from fedjob_protocol._tables.patients import rows_for_patients
+from fedjob_protocol._numerics.patients import rows_for_patients
 from fedjob_protocol.algorithms import (
     Algorithm,
     AlgorithmError,

@@ -18,5 +18,6 @@ class Trees:
         takes_raw_inputs=True,
         has_open_label=True,
         uses_all_cores=True,
+        is_forest=True,
     )
     takes_images = False

@@ -21,7 +21,7 @@ from fedjob._observer import option
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import as_object
-from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import spellings

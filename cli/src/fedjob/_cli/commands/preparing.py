@@ -77,7 +77,7 @@ def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
 
     Exit codes: 0 the data can be used, 1 the job would fail, 2 wrong manifest.
     """
-    from fedjob._cli.study import show_survey
+    from fedjob._cli.report import show_survey
 
     sys.exit(show_survey(file, overrides))
 

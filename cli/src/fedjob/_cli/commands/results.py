@@ -44,7 +44,7 @@ def report_command(target: str, cluster: "Cluster | None", **options: Any) -> No
 
     The report has Table 1, the coefficients, the metrics and a description of the methods.
     """
-    from fedjob._cli.study import write_report
+    from fedjob._cli.report import write_report
 
     write_report(target, cluster, **options)
 

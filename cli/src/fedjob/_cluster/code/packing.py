@@ -34,7 +34,7 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
-from fedjob_protocol._user_code.imports import Need
+from fedjob_protocol._user_code.imports import ImportCertainty
 from fedjob_protocol._user_code.settings import dockerfile, entry_modules
 
 SHOWN: Final = 8
@@ -94,7 +94,7 @@ def archive_for(
         return None
     plain = [trainer for trainer in sent if not trainer.has_image]
     needs = selection if plain == sent and not algorithm else _select(job, code, plain, include)
-    has_torch = "torch" in _libraries(needs, Need.OPTIONAL)
+    has_torch = "torch" in _libraries(needs, ImportCertainty.OPTIONAL)
     _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
     _warn_without_torch(job, code, sent, include)
     _describe(selection, code, len(content), has_sites=bool(for_sites))
@@ -169,7 +169,7 @@ def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tu
     modules = [module] if module_paths(code, module) else []
     if brings_code(job.spec.aggregator.template, "aggregator") or (job.spec.code and not modules):
         return modules
-    if missing := lacking_in_aggregator(_libraries(_select(job, code, [], include, [module]), Need.CERTAIN)):
+    if missing := lacking_in_aggregator(_libraries(_select(job, code, [], include, [module]), ImportCertainty.CERTAIN)):
         problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
         advice = "Import what only sites need inside `contribute`, and keep the trainer in another file"
         advice = advice if modules else f"Put {module} into {code.folder}"
@@ -217,7 +217,7 @@ def _texts(value: object) -> Iterator[str]:
             yield from _texts(item)
 
 
-def _libraries(selection: Selection, least: Need) -> set[str]:
+def _libraries(selection: Selection, least: ImportCertainty) -> set[str]:
     return {library_of(name) for name, need in selection.libraries.items() if need >= least}
 
 
@@ -242,13 +242,13 @@ def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
 
 
 def _check_libraries(selection: Selection, image: Image) -> None:
-    libraries = _libraries(selection, Need.LIKELY)
-    has_torch = "torch" in _libraries(selection, Need.OPTIONAL)
+    libraries = _libraries(selection, ImportCertainty.LIKELY)
+    has_torch = "torch" in _libraries(selection, ImportCertainty.OPTIONAL)
     if image is Image.CUSTOM or not (missing := lacking(libraries, has_torch=has_torch)):
         return
     problem = f"the trainer imports {', '.join(missing)}, which the stock client image lacks"
     remedy = "Import fedjob_client instead, or move the import." if missing == ["fedjob"] else _recipe(libraries)
-    if image is Image.STOCK and _libraries(selection, Need.CERTAIN).intersection(missing):
+    if image is Image.STOCK and _libraries(selection, ImportCertainty.CERTAIN).intersection(missing):
         raise UsageError(problem, remedy=remedy)
     warn(f"warning: {problem}, so the job may fail. {remedy}")
 
@@ -256,7 +256,7 @@ def _check_libraries(selection: Selection, image: Image) -> None:
 def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> None:
     for trainer in trainers:
         is_without = trainer.stock_name in ("client", "client-cuda")
-        if is_without and "torch" in _libraries(_select(job, code, [trainer], include), Need.LIKELY):
+        if is_without and "torch" in _libraries(_select(job, code, [trainer], include), ImportCertainty.LIKELY):
             problem = f"group {trainer.group} imports torch, which the stock image {trainer.stock_name} lacks"
             warn(f"warning: {problem}, so the job may fail; name client-torch, or no image")
 
@@ -272,7 +272,7 @@ def _packed(selection: Selection) -> bytes:
     else:
         return content
     largest = ", ".join(f"{name} ({sizes[name]:,})" for name in sorted(sizes, key=lambda name: -sizes[name])[:3])
-    remedy = _recipe(_libraries(selection, Need.LIKELY), {name.partition("/")[0] for name in sizes})
+    remedy = _recipe(_libraries(selection, ImportCertainty.LIKELY), {name.partition("/")[0] for name in sizes})
     raise UsageError(f"the code has {excess}; the largest files are {largest}", remedy=remedy)
 
 

@@ -14,7 +14,7 @@ from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
 from fedjob_protocol._user_code.archive import MAX_UNPACKED_BYTES
-from fedjob_protocol._user_code.imports import Need, references
+from fedjob_protocol._user_code.imports import ImportCertainty, references
 
 _NEEDED = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
 
@@ -60,18 +60,18 @@ class Selection:
         self.sizes: dict[str, int] = {}
         """Of `files`, and of those that were not read because the total is above the limit."""
         self.left_out: dict[str, Why] = {}
-        self.libraries: dict[str, Need] = {}
+        self.libraries: dict[str, ImportCertainty] = {}
         """Imported names that are not the user's."""
         self._code = code
         self._given = set(texts)
         self._texts = set(self._given)
         self._rules = Exclusions(code.folder, [(code.folder / path).resolve() for path in data])
-        self._needs: dict[Path, Need] = {}
+        self._needs: dict[Path, ImportCertainty] = {}
         self._named = {code.folder / pattern for pattern in include}
         self._included = {path for pattern in include for path in _matches(code.folder, pattern)}
-        self._queue = [(path, Need.SPARE) for path in sorted(self._included)]
+        self._queue = [(path, ImportCertainty.SPARE) for path in sorted(self._included)]
         for module in modules:
-            self._import(module, Need.CERTAIN)
+            self._import(module, ImportCertainty.CERTAIN)
         while self._queue:
             self._visit(*self._queue.pop())
         names = {part for text in self._texts for part in text.split("/")}
@@ -84,20 +84,22 @@ class Selection:
     def _name(self, path: Path) -> str:
         return path.relative_to(self._code.folder).as_posix()
 
-    def _import(self, name: str, need: Need) -> None:
+    def _import(self, name: str, need: ImportCertainty) -> None:
         paths = module_paths(self._code, name)
         self._queue += [(path, need) for path in paths]
         if not paths:
             self.libraries[name] = max(need, self.libraries.get(name, need))
 
-    def _visit(self, path: Path, need: Need) -> None:
+    def _visit(self, path: Path, need: ImportCertainty) -> None:
         if self._needs.get(path, -1) >= need:
             return
         self._needs[path] = need
         name = self._name(path)
         if path.is_dir():  # a package goes whole, since it may compute imports
             if not path.is_symlink():
-                self._queue += [(file, Need.SPARE) for file in (*path.glob("*.py"), *path.glob("*/__init__.py"))]
+                self._queue += [
+                    (file, ImportCertainty.SPARE) for file in (*path.glob("*.py"), *path.glob("*/__init__.py"))
+                ]
             return
         self._add(path, need)
         if path.suffix != ".py" or name not in self.files:
@@ -105,19 +107,19 @@ class Selection:
         try:
             source = references(self.files[name], name)
         except (SyntaxError, ValueError) as error:
-            if need is Need.SPARE:
+            if need is ImportCertainty.SPARE:
                 return
             raise UsageError(f"{path} is not valid Python: {error}") from None
         self._texts |= source.texts if need else set()
         if path.parent != self._code.folder and (need or path.name == "__init__.py"):
-            self._queue.append((path.parent, Need.SPARE))
+            self._queue.append((path.parent, ImportCertainty.SPARE))
         for module, import_need in source.imports:
             self._import(module, min(need, import_need))
         for text in source.texts | self._given if source.computes_imports else ():
             if match := re.fullmatch(r"(\w{1,60}(?:\.\w{1,60}){0,9})(\.|:\w+)?", text):
-                self._import(match[1], Need.SPARE)
+                self._import(match[1], ImportCertainty.SPARE)
 
-    def _add(self, path: Path, need: Need) -> None:
+    def _add(self, path: Path, need: ImportCertainty) -> None:
         name = self._name(path)
         if name in self.sizes:
             return
@@ -140,9 +142,9 @@ class Selection:
                 self.sizes[name] = size
                 return
         self.left_out[name] = why
-        if why is Why.FEDERATION and (is_named or need is not Need.SPARE):
+        if why is Why.FEDERATION and (is_named or need is not ImportCertainty.SPARE):
             raise UsageError(f"{name} is {why}, and is never sent; keep your code apart from such files")
-        if need is not Need.SPARE:
+        if need is not ImportCertainty.SPARE:
             reason = f"line {line} {why}" if line else why
             remedy = "read secrets from environment variables" if why is Why.SECRET else "change that"
             other = f", or send it anyway by naming it in {option('--include')}" if cell is None else ""
@@ -159,7 +161,7 @@ class Selection:
             is_wanted = why is None and path.name in names
             if not path.is_dir():
                 if is_wanted:
-                    self._add(path, Need.SPARE)
+                    self._add(path, ImportCertainty.SPARE)
                 else:
                     self.left_out[name] = why or Why.UNUSED
             elif (is_wanted and not path.is_symlink()) or any(file.startswith(f"{name}/") for file in self.sizes):

@@ -27,10 +27,10 @@ from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import GpuFailedError, one_line
 from fedjob_client.trainer import Array, Trainer
 from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
-from fedjob_protocol._records.local_baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     patient_total,
 )
+from fedjob_protocol._records.local_baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
 
 _log = logging.getLogger(__name__)
 

@@ -16,6 +16,11 @@ from fedjob_client._baseline.intervals import Intervals, of_aucs, of_means, of_s
 from fedjob_client._baseline.outcomes import Outcomes
 from fedjob_client.trainer import Array
 from fedjob_protocol._codes.metric_names import is_loss
+from fedjob_protocol._numerics.patients import (
+    count_patients,
+    patients_by_code,
+    rows_for_patients,
+)
 from fedjob_protocol._records.local_baseline import (
     MAX_CLASSES,
     MAX_COMPARED_METRICS,
@@ -26,11 +31,6 @@ from fedjob_protocol._records.local_baseline import (
     Roc,
     Rocs,
     coarsened,
-)
-from fedjob_protocol._tables.patients import (
-    count_patients,
-    patients_by_code,
-    rows_for_patients,
 )
 
 _LARGEST: Final = 1e99

@@ -31,9 +31,9 @@ from fedjob_client.errors import (
 )
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._codes.packages import is_our_module
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.seeds import init_seed
+from fedjob_protocol._packages import is_our_module
 
 WATCHED_ROUNDS: Final = 2
 """A global that is only overwritten shows in the second round: in the first, both trainings give the same values."""

@@ -16,10 +16,11 @@ from typing import Any, Final
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
-from fedjob_client._tasks.lanes import Lane, check_class, group_of, lane_of, train_lanes
+from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
 from fedjob_client._tasks.training_checks import check_training, try_group
 from fedjob_client._training.copies import lent
 from fedjob_client._training.training import trained
+from fedjob_client._vectorize.choice import check_class
 from fedjob_client._vectorize.interface import Group
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import Settings

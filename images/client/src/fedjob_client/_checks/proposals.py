@@ -11,7 +11,7 @@ from fedjob_client._tables.personal_columns import personal_columns
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.patients import count_patients, patient_total
+from fedjob_protocol._numerics.patients import count_patients, patient_total
 
 
 def proposed_roles(site: SiteTable) -> dict[str, str]:

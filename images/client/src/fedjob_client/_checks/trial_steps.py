@@ -40,8 +40,8 @@ from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._codes.packages import is_our_module
 from fedjob_protocol._messages.trial import TrialOptions
+from fedjob_protocol._packages import is_our_module
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import StrategySettings

@@ -21,7 +21,7 @@ from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError, RefusedError
-from fedjob_protocol._tables.patients import counted_unit, patients_by_code, patients_of
+from fedjob_protocol._numerics.patients import counted_unit, patients_by_code, patients_of
 
 
 class CsvGuard:

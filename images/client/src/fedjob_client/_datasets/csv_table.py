@@ -22,11 +22,11 @@ from fedjob_client._datasets.users import check_not_member, held_out_of_each
 from fedjob_client._datasets.whole_groups import held_out_patients, refuse_parted_patients
 from fedjob_client.data.dataset import Array, Source, Split, path_of, random_generator
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.csv_columns import are_matched
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     has_repeats,
     patients_of,
 )
+from fedjob_protocol._tables.csv_columns import are_matched
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.declaration import built_in
 

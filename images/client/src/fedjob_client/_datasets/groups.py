@@ -5,7 +5,7 @@ that only two patients have fails, and so does a number that is 0 for all but tw
 """
 
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import differing_patients, patients_by_value
+from fedjob_protocol._numerics.patients import differing_patients, patients_by_value
 
 
 def singles_out(values: Array, cell: int, patients: Array | None) -> bool:

@@ -18,7 +18,7 @@ from importlib.util import find_spec, resolve_name
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from fedjob_protocol._codes.packages import is_our_module
+from fedjob_protocol._packages import is_our_module
 
 MAX_MODULES: Final = 500
 _INSTALLED: Final = frozenset({"site-packages", "dist-packages"})

@@ -9,11 +9,11 @@ are ``(rows, classes)``; ``least`` is the fewest patients that a metric or a bin
 import numpy as np
 
 from fedjob_client.trainer import Array, Metrics
-from fedjob_protocol._numerics.scores import BINS, LOGIT_RANGE, Bin, ordered_pairs
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     count_patients,
     patients_of,
 )
+from fedjob_protocol._numerics.scores import BINS, LOGIT_RANGE, Bin, ordered_pairs
 
 
 def _ordered(probabilities: Array, is_yes: Array) -> float:

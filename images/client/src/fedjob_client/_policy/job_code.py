@@ -2,7 +2,7 @@
 
 A person approves the code by reading it. So these checks refuse whatever could make other code run than was read:
 compiled files, names that collide on some file system, and modules that would hide an installed one. The *outline* of
-an archive also lists the libraries that it imports, each with its `Need`: how certainly the import happens.
+an archive also lists the libraries that it imports, each with its `ImportCertainty`: how certainly the import happens.
 """
 
 import shutil
@@ -18,11 +18,11 @@ from typing import Final
 
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
-from fedjob_protocol._codes.packages import OUR_PACKAGES
 from fedjob_protocol._federation.jobs import JobFile
+from fedjob_protocol._packages import OUR_PACKAGES
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.archive import unpack
-from fedjob_protocol._user_code.imports import Need, references
+from fedjob_protocol._user_code.imports import ImportCertainty, references
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol.config import ClientConfig
 
@@ -36,13 +36,13 @@ class CodeOutline:
     """The modules of an archive, and the libraries that a site's part of the job imports."""
 
     modules: frozenset[str]
-    libraries: Mapping[str, Need]
+    libraries: Mapping[str, ImportCertainty]
 
     def has(self, reference: str | None) -> bool:
         """Return whether ``module:Class`` comes from the archive."""
         return module_of(reference or "") in self.modules
 
-    def missing(self, least: Need) -> list[str]:
+    def missing(self, least: ImportCertainty) -> list[str]:
         """Return the libraries with at least this need that are not installed."""
         return sorted(name for name, need in self.libraries.items() if need >= least and _installed(name) is None)
 
@@ -52,7 +52,7 @@ class CodeOutline:
             if top in _OURS or top in sys.stdlib_module_names or _is_taken(top):
                 problem = f"the site has a module {top!r} already, and one would hide the other"
                 raise RefusedError(f"code: {problem}; rename it in the job's code")
-        if missing := self.missing(Need.CERTAIN):
+        if missing := self.missing(ImportCertainty.CERTAIN):
             problem = f"it imports {shortened(missing, 10)}, which the site lacks"
             raise RefusedError(f"code: {problem}; ask the site to install that, or do without it")
 
@@ -100,8 +100,8 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline
     """Walk the imports from the entry modules. A chain of imports is as certain as its least certain link."""
     files = code_files(folder, digest)
     modules = _module_files(files)
-    needs: dict[str, Need] = {}
-    pending = [(entry, Need.CERTAIN) for entry in entries if entry in modules]
+    needs: dict[str, ImportCertainty] = {}
+    pending = [(entry, ImportCertainty.CERTAIN) for entry in entries if entry in modules]
     while pending:
         name, need = pending.pop()
         if not name or needs.get(name, -1) >= need:
@@ -134,7 +134,7 @@ def _is_portable(name: str) -> bool:
     return not any(part.endswith((".", " ")) for part in name.split("/"))
 
 
-def _imports(source: bytes, path: str) -> Iterable[tuple[str, Need]]:
+def _imports(source: bytes, path: str) -> Iterable[tuple[str, ImportCertainty]]:
     try:
         with warnings.catch_warnings(action="ignore"):
             return references(source, path).imports

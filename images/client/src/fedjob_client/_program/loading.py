@@ -66,10 +66,12 @@ class JobLoader(TrainerLoader):
         return trainer
 
     @override
-    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker) -> Trainer:
+    def _new_trainer(
+        self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker
+    ) -> Trainer:
         if config.role is Role.SERVER and self._model is not None:
             store = given_layers(self._model.params, config.model.exclude)
-        return super()._make_for(config, store, context, meaning)
+        return super()._new_trainer(config, store, context, meaning)
 
 
 def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, context: ClientContext) -> Trainer:

@@ -18,9 +18,9 @@ from fedjob_client._tables.cells import as_category, gaps
 from fedjob_client._tables.label_leaks import FIRST_ROWS, value_leak
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
+from fedjob_protocol._numerics.patients import count_patients, patient_total, patients_by_code, patients_of, usual_value
 from fedjob_protocol._numerics.sums import power_sums
 from fedjob_protocol._tables.keys import spelling
-from fedjob_protocol._tables.patients import count_patients, patient_total, patients_by_code, patients_of, usual_value
 from fedjob_protocol._tables.summary import MAX_KEY, MAX_LEVELS, NO, UNUSABLE, YES, ColumnSummary, Kind, Level
 
 

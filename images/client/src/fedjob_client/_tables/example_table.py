@@ -40,11 +40,11 @@ from fedjob_client._tables.reading.table_reader import design_of
 from fedjob_client._tables.site_table import Rows, SiteTable, coded
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
+from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey.reader_warnings import unused_split
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import key_among
-from fedjob_protocol._tables.patients import has_repeats
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme

@@ -36,11 +36,11 @@ from fedjob_client._tables.strict.whole_file import WholeFile, read_whole
 from fedjob_client.data.dataset import Array, Dataset
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._numerics.patients import counted_unit
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol._survey.pooling import own_preparation
-from fedjob_protocol._tables.patients import counted_unit
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_protocol.config import Role

@@ -19,11 +19,11 @@ from fedjob_client._tables.missing_codes import missing_code_rows, missing_codes
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS
 from fedjob_protocol._survey.warnings import missing_code, repeated
 from fedjob_protocol._tables.columns import spread
 from fedjob_protocol._tables.keys import is_number
-from fedjob_protocol._tables.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, ColumnSummary, Kind, Sign
 
 _THIS_SITE: Final = "this site (not in the survey)"

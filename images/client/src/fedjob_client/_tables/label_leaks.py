@@ -12,7 +12,7 @@ import numpy as np
 
 from fedjob_client._tables.cells import cells_of
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import count_patients, differing_patients, usual_value
+from fedjob_protocol._numerics.patients import count_patients, differing_patients, usual_value
 from fedjob_protocol._tables.summary import Leak
 
 LEAK_ROWS: Final = 20

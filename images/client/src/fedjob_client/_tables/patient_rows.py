@@ -18,7 +18,7 @@ from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import has_repeats, patients_by_code, patients_of, usual_value
+from fedjob_protocol._numerics.patients import has_repeats, patients_by_code, patients_of, usual_value
 from fedjob_protocol._tables.summary import MIN_CELL
 
 MAX_PATIENT_ROWS: Final = 1 << 15

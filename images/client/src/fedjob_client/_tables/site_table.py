@@ -8,7 +8,7 @@ another way subclasses it.
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.downloads import local_data
@@ -35,10 +35,10 @@ from fedjob_client._tables.reading.splits import at_most, partition_rows, split_
 from fedjob_client._tables.reading.table_reader import TableReader, read_test_table, unmatched_keys
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
+from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._tables.patients import has_repeats
 from fedjob_protocol._tables.summary import Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
 
@@ -64,6 +64,14 @@ class SiteTable:
     """Keys of the columns that no model uses. If one has a small group, the site withholds it and still takes part."""
     label_guess: Literal["Site", "Survey"] | None = None
     """The source of the choice between classes and values, if neither the model nor the settings say."""
+
+    def __new__(cls, config: object = None, model: Any = None, *_more: object, **_named: object) -> "SiteTable":  # noqa: ARG004, PYI034
+        """Create the subclass that the model's workload has, if the caller has not chosen one."""
+        if cls is not SiteTable:
+            return object.__new__(cls)
+        from fedjob_client._compat.site_table import table_type_of  # noqa: PLC0415 - it imports this module
+
+        return object.__new__(table_type_of(model))
 
     def __init__(
         self, config: DataConfig, model: str | None, kinds: Wanted | None = None, shared: SharedData | None = None

@@ -14,7 +14,7 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.cells import gaps
 from fedjob_client._tables.site_table import Rows, SiteTable
-from fedjob_protocol._tables.patients import patients_by_code
+from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_protocol._tables.summary import Outcome
 
 

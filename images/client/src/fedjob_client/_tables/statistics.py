@@ -27,7 +27,7 @@ from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, RefusedError
-from fedjob_protocol._tables.patients import counted_unit, patient_total
+from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._tables.summary import (
     MAX_COLUMNS,
     MAX_KEY,

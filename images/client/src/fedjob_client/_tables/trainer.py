@@ -30,9 +30,9 @@ from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError, SettingsError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
+from fedjob_protocol._numerics.patients import has_repeats, patient_total
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._survey.examples import noun
-from fedjob_protocol._tables.patients import has_repeats, patient_total
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Outcome, Question, SiteSummary
 from fedjob_protocol.algorithms import Algorithm

@@ -113,7 +113,8 @@ def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) ->
     """Return the part of a job's workload. In a simulation, ``algorithm`` replaces the one that the job names."""
     algorithm_name = config.site_algorithm.name
     for name in WORKLOAD_OF_ALGORITHM:
-        if isinstance(algorithm, STRATEGIES[name]):
+        parameters: type = STRATEGIES[name]  # a built-in algorithm inherits from its parameters
+        if isinstance(algorithm, parameters):
             algorithm_name = name
     # Naming a model's algorithm must not give another trainer the checks that were written for that model.
     if algorithm_name in WORKLOAD_OF_ALGORITHM and algorithm_name not in MODEL_OF_ALGORITHM:

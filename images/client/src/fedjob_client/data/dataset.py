@@ -18,7 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     patients_of,
 )
 from fedjob_protocol.config import DataConfig

@@ -15,7 +15,7 @@ from typing import Any, Final
 import torch
 
 from fedjob_client._gpu import requested_gpus
-from fedjob_protocol._codes.packages import OUR_PACKAGES
+from fedjob_protocol._packages import OUR_PACKAGES
 
 _OWN_CHOICE: Final = re.compile(
     r"""cuda:|["']cuda["']\s*,\s*(index\s*=\s*)?\d|\.cuda\(\s*(device\s*=\s*)?\d|\.(to|device)\(\s*\d|device\s*=\s*\d"""

@@ -49,8 +49,12 @@ from fedjob_operator._core.steps.retries import after_abandonment
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, exchange
 from fedjob_operator._core.steps.secure_totals import described
 from fedjob_operator._core.steps.survey import conduct
-from fedjob_operator._core.steps.tasks import failure_report, party_identities, start_task, upload_destination
-from fedjob_operator._core.steps.tasks import training_config as training_config  # noqa: PLC0414 - re-exported
+from fedjob_operator._core.steps.tasks import (
+    failure_report,
+    party_identities,
+    start_task,
+    upload_destination,
+)
 from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import NAMES_CAUSE, Reason
 from fedjob_protocol._codes.routes import (

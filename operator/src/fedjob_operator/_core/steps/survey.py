@@ -45,7 +45,7 @@ from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck, with_findings
 from fedjob_protocol._statistics.known import survey_checks
-from fedjob_protocol._statistics.survey import PooledSurvey, Survey
+from fedjob_protocol._statistics.survey import PooledSurvey, SurveyStatistic
 from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, TableSurvey
@@ -120,7 +120,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     """Return the survey with the warnings of the checks that follow it, or the next step towards that."""
     spec = context.spec
     privacy = client_privacy(spec)
-    statistic = Survey(
+    statistic = SurveyStatistic(
         model=built_in_model_name(spec),
         site_names={index: site_name(context.job, index) for index in intent.clients},
         has_noise=privacy is not None and privacy.differential is not None,
@@ -306,7 +306,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     if awaits_deadline:  # clients that have become ready since may still take part
         remaining |= context.pods.ready
     remaining.difference_update(gone)
-    has_later_sum = status.secure_sum is not None and status.secure_sum.purpose is not Survey.purpose
+    has_later_sum = status.secure_sum is not None and status.secure_sum.purpose is not SurveyStatistic.purpose
     is_sealed = collected.is_sealed or has_later_sum
     if is_sealed or len(remaining) < min_clients(context.spec):
         return _await_clients(context, gone, collected)

@@ -19,7 +19,7 @@ from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, OfferedExamplesRequest
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy, is_secure
-from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.bases import split_base
 from fedjob_protocol._federation.catalogue import OfferedColumn, OfferedDataSet, SiteOffer

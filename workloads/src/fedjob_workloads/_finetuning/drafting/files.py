@@ -21,7 +21,7 @@ from fedjob._manifest.request import Draft, ExamplesRequest
 from fedjob._manifest.site_names import has_duplicates
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
-from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_workloads._finetuning.drafting.pinning import chosen_model, pinned_spec

@@ -14,7 +14,7 @@ from fedjob._manifest.request import TablesRequest
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._validation.rules import builtin_problems
+from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._schemas.study_parameters import ORDINAL, STUDY, StudyParameters
 from fedjob_workloads._studies.regression.heterogeneity import is_plain

@@ -12,7 +12,7 @@ from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metric
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_result import Baseline, StudyResult, Survival, site_level
+from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.by_arm import arm_table, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
@@ -165,7 +165,7 @@ def _hides_outcomes(arms: ArmTable) -> bool:
 
 def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
     """Return the true rows of each level, by the key of a column or else by the text of an expression."""
-    baseline = words.result.baseline or Baseline()
+    baseline = words.result.baseline or TableOne()
     sizes = {}
     for described in baseline.characteristics:
         key = described.column or described.variable
@@ -190,7 +190,7 @@ def _without_figures(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list
 
 
 def _ungrouped_rows(result: StudyResult, arms: ArmTable, min_count: int) -> Iterator[str]:
-    baseline = result.baseline or Baseline()
+    baseline = result.baseline or TableOne()
     ungrouped = result.flow.analysed - sum(group.rows for group in baseline.groups)
     if not arms.by or not ungrouped:
         return

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable
 from fedjob_operator._report.numerals import decimals_for_spread
 from fedjob_operator._report.suppression import hidden_cells, is_small, suppressed, with_cover
-from fedjob_protocol._schemas.study_result import Baseline, Characteristic, StudyResult, Summary
+from fedjob_protocol._schemas.study_result import Characteristic, StudyResult, Summary, TableOne
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_workloads._studies.paper.names import Names
@@ -35,7 +35,7 @@ class _Counts(NamedTuple):
 
 def arm_table(result: StudyResult, by: str | None, names: Names, min_count: int) -> ArmTable:
     """Return the table. Without ``by``, it has only the overall column."""
-    baseline = result.baseline or Baseline()
+    baseline = result.baseline or TableOne()
     sizes = {names.level(name_key(by or ""), group.level): group.rows for group in baseline.groups}
     arms = _Arms(sizes, result.flow.analysed, min_count)
     events = arms.event_row(baseline)
@@ -94,7 +94,7 @@ class _Arms:
         groups = {arm: ArmCell(count=count) for arm, count in zip(self._sizes, shown, strict=True)}
         return ArmRow(name="rows", groups=groups, overall=ArmCell(count=self._total))
 
-    def event_row(self, baseline: Baseline) -> ArmRow | None:
+    def event_row(self, baseline: TableOne) -> ArmRow | None:
         """Return the line of the events. Few rows without an event are protected like few with one."""
         if baseline.events is None:
             return None

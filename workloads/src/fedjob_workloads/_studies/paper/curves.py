@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._report.document import ArmRow, ArmTable, AtRisk, CurvePoint, GroupSurvival
-from fedjob_protocol._schemas.study_result import Baseline, StudyResult, Survival
+from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.names import Names
 
@@ -19,7 +19,7 @@ ALL: Final = "all"
 def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: int) -> Iterator[GroupSurvival]:
     """Yield each curve. A curve of a few rows would be a list of their times, so it has no points."""
     survival = result.survival or Survival()
-    baseline = result.baseline or Baseline()
+    baseline = result.baseline or TableOne()
     true_sizes: dict[str | None, int] = {group.level: group.rows for group in baseline.groups}
     by = name_key(arms.by or "")
     for curve in survival.curves:

@@ -16,9 +16,9 @@ import numpy as np
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.keys import key_among
-from fedjob_protocol._tables.patients import count_patients
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.algorithms import Sum

@@ -15,7 +15,7 @@ from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_result import Flow, site_level
-from fedjob_protocol._survey.events import event_doubts
+from fedjob_protocol._survey.events import event_warnings as event_doubts
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task

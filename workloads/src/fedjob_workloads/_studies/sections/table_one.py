@@ -18,7 +18,7 @@ from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.terms import distinct, label
 from fedjob_protocol._formula.tree import FormulaError, Node, column
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_result import Baseline, Characteristic, Group, Summary
+from fedjob_protocol._schemas.study_result import Characteristic, Group, Summary, TableOne
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
@@ -57,7 +57,7 @@ class TableOneSection(Section):
             Group(level=level, rows=rows, events=events.get(group))
             for group, (level, rows) in enumerate(self._groups.items(), 1)
         )
-        return {"baseline": Baseline(events=events.get(0), groups=groups, characteristics=tuple(characteristics))}
+        return {"baseline": TableOne(events=events.get(0), groups=groups, characteristics=tuple(characteristics))}
 
     @override
     def warnings(self) -> Iterator[str]:

@@ -21,7 +21,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._tables.patients import patients_by_code
+from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.site.shapes import has_pole, is_computed_number, is_dominated, turns
 

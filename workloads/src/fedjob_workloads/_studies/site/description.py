@@ -10,9 +10,9 @@ from fedjob_client._checks.survey_lines import column_lines
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._policy.terms import Consents
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
-from fedjob_protocol._tables.patients import patient_total
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.outputs import OUTPUTS, StudyAtSite, in_words

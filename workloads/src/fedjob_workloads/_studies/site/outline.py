@@ -16,11 +16,11 @@ from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, study_inputs
 from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS
 from fedjob_protocol._tables.keys import is_number
-from fedjob_protocol._tables.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame

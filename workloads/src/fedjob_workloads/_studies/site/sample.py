@@ -14,7 +14,13 @@ from fedjob_client._tables.cells import cells_of
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import operands
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._tables.patients import count_patients, counted_unit, patient_total, patients_by_code, patients_of
+from fedjob_protocol._numerics.patients import (
+    count_patients,
+    counted_unit,
+    patient_total,
+    patients_by_code,
+    patients_of,
+)
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
 

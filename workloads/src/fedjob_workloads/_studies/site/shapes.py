@@ -18,7 +18,7 @@ import numpy as np
 
 from fedjob_protocol._formula.functions import levels, operands
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._tables.patients import patient_total, patients_of
+from fedjob_protocol._numerics.patients import patient_total, patients_of
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.site.sample import Sample, expressions
 

@@ -93,8 +93,9 @@ class StudySource(TableSource):
 
 
 def _study_of(job: TableJob) -> StudyParameters:
-    if isinstance(job.algorithm, StudyParameters):
-        return job.algorithm
+    simulated: object = job.algorithm  # a built-in algorithm inherits from its parameters
+    if isinstance(simulated, StudyParameters):
+        return simulated
     try:
         return StudyParameters.model_validate(job.config.site_algorithm.parameters)
     except ValidationError as error:

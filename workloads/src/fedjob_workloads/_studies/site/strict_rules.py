@@ -26,8 +26,8 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._schemas.study_parameters import Selection
-from fedjob_protocol._tables.patients import patient_total
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.consent.rules import model_objections, short_names, site_estimate_refusals
 from fedjob_workloads._studies.design.model_frame import Frame

@@ -31,12 +31,12 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
 from fedjob_protocol._tables.keys import is_number
-from fedjob_protocol._tables.patients import patients_of
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_workloads._studies.design.model_frame import Consent, Family, model_frame

@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._tables.keys import value_key
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     count_patients,
     patient_total,
     patients_by_code,
     patients_of,
 )
+from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent.rules import ALLOW, NO_CONSENT, STRATIFY
 from fedjob_workloads._studies.design.model_frame import Frame

@@ -13,7 +13,7 @@ import numpy as np
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     Array,
     differing_patients,
     patient_total,

@@ -15,7 +15,7 @@ from fedjob_client._tables.raw import raw_columns
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.statistics import check_rows
 from fedjob_client.data.dataset import Dataset
-from fedjob_protocol._tables.patients import patients_of
+from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._tables.preparation import Preparation
 
 

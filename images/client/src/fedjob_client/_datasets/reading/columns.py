@@ -35,10 +35,10 @@ from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     patients_by_code,
 )
+from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.summary import MAX_LEVELS, NO, YES, Kind
 
 _MAX_SPELLINGS: Final = 10 * MAX_LEVELS

@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import patients_by_value, patients_of
+from fedjob_protocol._numerics.patients import patients_by_value, patients_of
 from fedjob_protocol._tables.summary import Kind
 
 _THING: Final = (

@@ -21,7 +21,7 @@ from fedjob_client._datasets.reading.terms import CONTENTS, ColumnTerms
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.patients import patients_by_value, patients_of
+from fedjob_protocol._numerics.patients import patients_by_value, patients_of
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 
 _log = logging.getLogger(__name__)

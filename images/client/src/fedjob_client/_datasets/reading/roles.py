@@ -28,7 +28,7 @@ from fedjob_client._datasets.reading.unnamed_ids import NEARLY_ALL, unnamed_id
 from fedjob_client._datasets.split_column import Side, is_split_column, side_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.patients import has_repeats
+from fedjob_protocol._numerics.patients import has_repeats
 
 MAX_WITHOUT_ID: Final = 0.1
 """The share of rows that may lack an id. If more do, the id may be written only in each patient's first row."""

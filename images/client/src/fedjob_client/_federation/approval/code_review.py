@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from fedjob_client._policy.job_code import code_files, outline, write_files
 from fedjob_client._policy.mandate import Mandate
-from fedjob_protocol._user_code.imports import Need
+from fedjob_protocol._user_code.imports import ImportCertainty
 
 
 def review_lines(mandate: Mandate) -> Iterator[str]:
@@ -36,7 +36,7 @@ def review_lines(mandate: Mandate) -> Iterator[str]:
         yield f"{reference} comes from {origin}."
     if code.libraries:
         yield f"Its import statements name: {', '.join(sorted(code.libraries))}"
-    if missing := code.missing(Need.OPTIONAL):
+    if missing := code.missing(ImportCertainty.OPTIONAL):
         yield f"This site lacks {', '.join(missing)}, which it may need. Nothing is installed for a job."
 
 

@@ -59,13 +59,13 @@ from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client._tables.site_table import Rows
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError, DataError
-from fedjob_protocol._survey.rules import ENOUGH_ROWS
-from fedjob_protocol._tables.patients import (
+from fedjob_protocol._numerics.patients import (
     has_repeats,
     patient_total,
     patients_by_code,
     patients_of,
 )
+from fedjob_protocol._survey.rules import ENOUGH_ROWS
 from fedjob_protocol._tables.summary import IMAGES, MAX_COLUMNS, NO, UNUSABLE, YES, Kind
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import integral

@@ -12,7 +12,7 @@ from fedjob_client._datasets.reading.table import Column, Table
 from fedjob_client._tables.cells import column_of, gaps
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
-from fedjob_protocol._tables.patients import patient_total, patients_of
+from fedjob_protocol._numerics.patients import patient_total, patients_of
 from fedjob_protocol._tables.summary import Kind
 
 

@@ -19,8 +19,8 @@ from fedjob_client._tables.reading.labels import coded
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_client.errors import ColumnError, SettingsError
+from fedjob_protocol._numerics.patients import has_repeats, patients_of
 from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.patients import has_repeats, patients_of
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 
 RowsT = TypeVar("RowsT", bound=Rows)

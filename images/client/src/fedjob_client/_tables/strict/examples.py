@@ -14,8 +14,8 @@ from fedjob_client._datasets.groups import singles_out
 from fedjob_client._tables.strict.leverage import EXACT, concealment
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import RefusedError
+from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
-from fedjob_protocol._tables.patients import counted_unit, patient_total
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
 _BLOCK_ROWS: Final = 16_384

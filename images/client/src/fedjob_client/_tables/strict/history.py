@@ -36,8 +36,8 @@ from fedjob_client._tables.strict.row_sets import (
 )
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.errors import RefusedError
+from fedjob_protocol._numerics.patients import counted_unit
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_protocol._tables.patients import counted_unit
 
 FILE: Final = "_used_rows.sqlite"
 FORMAT: Final = 1

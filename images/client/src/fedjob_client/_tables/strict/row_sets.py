@@ -15,7 +15,7 @@ import numpy as np
 from fedjob_client._datasets.offer import StrictTerms
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.patients import has_repeats
+from fedjob_protocol._numerics.patients import has_repeats
 
 ANALYSED: Final = "analysed"
 GROUP: Final = "group"

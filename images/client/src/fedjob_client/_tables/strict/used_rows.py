@@ -16,7 +16,7 @@ from fedjob_client._tables.cells import gaps
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.strict.row_sets import ANALYSED, GROUP, RowSet
-from fedjob_protocol._tables.patients import count_patients
+from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._tables.summary import Outcome
 
 MAX_GROUPS: Final = 100

@@ -34,7 +34,7 @@ from fedjob_client._vectorize.torch.program import storage_id
 from fedjob_client._vectorize.torch.refusals import check_layer, refusal
 from fedjob_client.torch._trainer import MODULE_BOOKKEEPING, TorchTrainer
 from fedjob_client.trainer import ClientContext, Stateful
-from fedjob_protocol._codes.packages import is_our_module
+from fedjob_protocol._packages import is_our_module
 
 _FIRST_NAMES: Final = frozenset({"forward", "loss", "metrics", "model", "task", "backward", "setup_context"})
 """The names that the loop and autograd look up."""
