@@ -1,4 +1,8 @@
-"""Federated learning from Python, on this machine or on Kubernetes. Start with `Job`, or `open` an existing run."""
+"""Federated learning from Python, on this machine or on Kubernetes. Start with `Job`, or `open` an existing run.
+
+This package also has the command line. It may import the protocol and the operator; it starts clients and aggregators
+as processes.
+"""
 
 import importlib
 from typing import TYPE_CHECKING

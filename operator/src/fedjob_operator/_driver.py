@@ -1,4 +1,4 @@
-"""Watch the jobs of a cluster, and drive each in its own task.
+"""Watch the jobs of a cluster, and drive each in its own task while this operator holds the Lease.
 
 kopf watches jobs and pods in its own thread and event loop: it cancels all tasks of its loop when it ends, and it ends
 when one watch fails. Then it is restarted, while jobs are driven as before. Only low-level event handlers are used, so

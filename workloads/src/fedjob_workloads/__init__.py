@@ -1,5 +1,6 @@
 """The kinds of jobs that need no code, one in each folder: studies, boosted trees and fine-tuning.
 
 No program imports this package by name; `fedjob_protocol._registry.workloads` loads the file that it needs. A file
-may import the protocol, its own workload and the program that loads it. Start with the README beside ``src``.
+may import the protocol, its own workload and the program that loads it. Start with `_trees`, the smallest; the README
+beside ``src`` lists the files that a workload can have.
 """

@@ -4,4 +4,6 @@ A *run* is one job in its folder, and a *plan* has its options. A *host* is a pr
 server`` runs a series of jobs, its *sessions*. Start with `execution`. This folder imports the operator's local
 adapters and all of `fedjob` except `_cli`, `_api` and `_flower`; it starts clients and aggregators as processes, and
 never imports them.
+
+Options become one `Plan`, in `fedjob._cli.run` or `fedjob._api.arguments`.
 """

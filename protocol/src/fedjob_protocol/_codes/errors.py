@@ -179,5 +179,9 @@ def shortened(items: Sequence[object], most: int, separator: str = ", ") -> str:
 
 
 def backoff_seconds(failures: int, first: float, most: float) -> float:
-    """Return the pause after a number of failures in a row: doubled from ``first`` to ``most``, without jitter."""
+    """Return the pause after a number of failures in a row: doubled from ``first`` to ``most``, without jitter.
+
+    Requests retry with tenacity. The state machines cannot, since they have neither clock nor random numbers. Nor can
+    the operator's loop, which counts failures across its passes, also in virtual time.
+    """
     return min(first * 2.0 ** min(failures - 1, 30), most)

@@ -8,8 +8,8 @@ Bytes come from peers, so the reader never allocates memory by a length in the h
 fully understand. The writer produces the same bytes for the same tensors and metadata. Models are `F32` and `F64`;
 integer, half and boolean tensors, such as counters, stay with the client, because they cannot be averaged.
 
-xxh3-128 detects transmission errors of uploads at memory speed; SHA-256 identifies checkpoints. Imported only by the
-programs that handle weights (extra ``arrays``).
+xxh3-128 detects transmission errors of uploads at memory speed; SHA-256 resists collisions, so it identifies
+checkpoints. Imported only by the programs that handle weights (extra ``arrays``).
 
 The safetensors library is not used: it writes metadata in random order, which would change the digests.
 """
