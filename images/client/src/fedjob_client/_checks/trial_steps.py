@@ -5,7 +5,6 @@ import tempfile
 import textwrap
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -156,10 +155,13 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_
         return None
     preparation = job.preparation
     call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
-    first = digest = ""
-    with suppress(*() if is_stateful else (Exception,)):  # the check for leaks explains a second training that fails
+    try:
         first = call()
         digest = restarted()
+    except Exception:
+        if is_stateful:
+            raise
+        return None  # the check for leaks explains a second training that fails
     if first == digest:
         return None
     if is_stateful and digest == restarted():  # otherwise no training is reproducible

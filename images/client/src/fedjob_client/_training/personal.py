@@ -128,9 +128,10 @@ class Personal:
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train the whole model; store the excluded tensors and return the others."""
         personal = self._values(config.round)
-        copies = {name: np.array(array) for name, array in personal.items()}
-        update: Any = self._trainer.train({**params, **copies}, config)
-        del copies  # frees them before the results are copied
+        whole_model = dict(params)
+        whole_model.update({name: np.array(array) for name, array in personal.items()})
+        update: Any = self._trainer.train(whole_model, config)
+        del whole_model  # frees the copies before the results are copied
         if not isinstance(update, Update):
             return cast("Update", update)  # the caller refuses it
         arrays = update.params if update.params is not None else update.delta
