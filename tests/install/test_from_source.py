@@ -9,7 +9,7 @@ import pytest
 from tests.support.repository import DISTRIBUTIONS, ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
-FIVE_FOLDERS = [f"./{folder}" for folder in DISTRIBUTIONS]
+ALL_FOLDERS = [f"./{folder}" for folder in DISTRIBUTIONS]
 RELEASE = "f4e04d09"
 
 
@@ -58,14 +58,14 @@ def test_a_uv_tool(uv, clone, user, source):
     user.assert_trains()
 
 
-@pytest.mark.parametrize("folders", [["./cli"], FIVE_FOLDERS], ids=["cli", "five"])
+@pytest.mark.parametrize("folders", [["./cli"], ALL_FOLDERS], ids=["cli", "all"])
 def test_folders(clone, user, folders):
     user.install(*folders, cwd=clone)
     user.assert_has_programs()
 
 
-def test_five_folders_with_uv_which_installs_them_concurrently(uv, clone, user):
-    user.run(uv, "pip", "install", *FIVE_FOLDERS, cwd=clone)
+def test_all_folders_with_uv_which_installs_them_concurrently(uv, clone, user):
+    user.run(uv, "pip", "install", *ALL_FOLDERS, cwd=clone)
     user.assert_has_programs()
 
 
@@ -90,7 +90,7 @@ def test_an_editable_installation_uses_the_checkout(clone, user):
 
 
 def test_the_root_replaces_a_released_installation(released, clone, user):
-    user.install(*FIVE_FOLDERS, cwd=released)
+    user.install(*(folder for folder in ALL_FOLDERS if (released / folder).is_dir()), cwd=released)
     user.install(clone)  # pip would skip a git URL or a wheel while the version number is the same
     user.pip("check")
     installed = user.location("fedjob").parents[1]

@@ -28,7 +28,7 @@ def test_the_wheel_runs_a_job_and_names_missing_extras(wheel, clone, user):
         assert "Traceback" not in output
 
 
-def test_the_wheel_has_exactly_the_five_packages_and_no_local_path(wheel, clone):
+def test_the_wheel_has_exactly_our_packages_and_no_local_path(wheel, clone):
     sources = [Path(folder, "src") for folder in DISTRIBUTIONS]
     expected = {path.relative_to(source) for source in sources for path in files() if path.is_relative_to(source)}
     with zipfile.ZipFile(wheel) as archive:
@@ -40,7 +40,7 @@ def test_the_wheel_has_exactly_the_five_packages_and_no_local_path(wheel, clone)
 def test_the_sdist_has_only_the_folders_of_the_packages(sdist):
     with tarfile.open(sdist) as archive:
         folders = {name.split("/")[1] for name in archive.getnames() if name.count("/") > 1}
-    assert folders == {"cli", "images", "operator", "protocol"}
+    assert folders == {"cli", "images", "operator", "protocol", "workloads"}
 
 
 def test_a_build_leaves_the_checkout_clean_and_keeps_the_manifest_in_dist(wheel, clone):

@@ -22,6 +22,12 @@ def test_a_renamed_module_is_the_same_object():
     assert importlib.import_module("fedjob_client.gpu") is importlib.import_module("fedjob_client.cuda.driver")
 
 
+def test_a_file_that_an_earlier_installation_has_left_is_not_loaded(tmp_path):
+    (tmp_path / "errors.py").write_text("raise SystemExit('outdated')")
+    program = "import fedjob_protocol as p; p.__path__.append('.'); import fedjob_protocol.errors as e; print(e)"
+    assert "fedjob_protocol._codes.errors" in command(sys.executable, "-c", program, cwd=tmp_path)
+
+
 def test_a_program_written_against_the_release_runs(tmp_path):
     program = f"""
 import os, pathlib

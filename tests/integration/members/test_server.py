@@ -422,9 +422,9 @@ def test_three_servers_start_by_themselves_and_continue_when_one_or_two_are_kill
 
 
 FAST_POLLING = """
-from fedjob_operator import _reconcile as reconcile
+from fedjob_operator import _performer
 
-reconcile.ASK_SECONDS = 0.5
+_performer.ASK_SECONDS = 0.5
 """
 """A session looks for clients twice a second instead of every 5 s."""
 

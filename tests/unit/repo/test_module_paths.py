@@ -4,7 +4,7 @@ import ast
 import importlib
 import re
 
-from fedjob_protocol._compat.old_names import MOVED
+from fedjob_protocol._compat.old_names import _WITH_FILE, MOVED
 from fedjob_protocol._packages import OUR_PACKAGES
 from tests.support.repository import DISTRIBUTIONS, ROOT, section, source_modules
 
@@ -64,6 +64,7 @@ def test_every_old_path_leads_to_modules_that_exist():
         importlib.import_module(package)
     successors = {successor for listed in MOVED.values() for successor in listed}
     assert successors - MODULES.keys() == set()
+    assert MOVED.keys() & MODULES.keys() == _WITH_FILE
 
 
 def test_every_folder_says_which_file_to_read_first():

@@ -1,9 +1,11 @@
-"""The module paths of `fedjob` that released programs and stored pickles use."""
+"""The module paths of `fedjob` that released programs and stored pickles use.
+
+A leading dot stands for this package. `fedjob_protocol._compat.old_names` is the import hook that reads the tables.
+"""
 
 from typing import Final
 
-MOVED: Final[dict[str, list[str]]] = {
-    # These modules still exist, and have given some of their names to the listed ones.
+SPLIT: Final[dict[str, list[str]]] = {
     ".__main__": [
         "._cli.commands.options",
         "._cli.commands.managing",
@@ -14,7 +16,10 @@ MOVED: Final[dict[str, list[str]]] = {
         "._engine.security",
     ],
     "fedjob": ["._cli.output", "._errors", "._compat.commands"],
-    # These modules have no file. With one successor, both paths give the same module object.
+}
+"""The modules that still exist, each with those that have taken over some of its names."""
+
+MOVED: Final[dict[str, list[str]]] = {
     "._cli.released": ["._compat.commands"],
     "._results.forecast": ["._results.privacy_forecast"],
     "._results.privacy": ["fedjob_operator._report.privacy"],
@@ -55,4 +60,4 @@ MOVED: Final[dict[str, list[str]]] = {
     ".show": ["._cli.tables", "._manifest.fields"],
     ".tracking": ["._results.tracking"],
 }
-"""The modules that hold the names of each path. A leading dot stands for ``fedjob``."""
+"""The paths without a file, each with its successors. With only one, both paths give the same module object."""

@@ -1,9 +1,11 @@
-"""The module paths of `fedjob_operator` that released programs and stored pickles use."""
+"""The module paths of `fedjob_operator` that released programs and stored pickles use.
+
+A leading dot stands for this package. `fedjob_protocol._compat.old_names` is the import hook that reads the tables.
+"""
 
 from typing import Final
 
-MOVED: Final[dict[str, list[str]]] = {
-    # These modules still exist, and have given some of their names to the listed ones.
+SPLIT: Final[dict[str, list[str]]] = {
     "._adapters.kube.documents": ["._adapters.kube.pod_view", "._adapters.kube.nesting", "._adapters.kube.errors"],
     "._adapters.kube.pods": ["._adapters.kube.pod_cache", "._adapters.kube.hold_ups"],
     "._api.resolve": ["._compat.job_kinds"],
@@ -31,7 +33,10 @@ MOVED: Final[dict[str, list[str]]] = {
     "._core.steps.secure_totals": ["._compat.steps"],
     "._reconcile": ["._performer"],
     "._validation.rules": ["._validation.changes", "._validation.contradictions", "._validation.parameters"],
-    # These modules have no file. With one successor, both paths give the same module object.
+}
+"""The modules that still exist, each with those that have taken over some of its names."""
+
+MOVED: Final[dict[str, list[str]]] = {
     "._report.study": ["._report.job_results"],
     ".adapters": ["._adapters"],
     ".adapters.http": ["._adapters.http"],
@@ -122,4 +127,4 @@ MOVED: Final[dict[str, list[str]]] = {
     ".reconcile": ["._reconcile"],
     ".service": ["._service"],
 }
-"""The modules that hold the names of each path. A leading dot stands for ``fedjob_operator``."""
+"""The paths without a file, each with its successors. With only one, both paths give the same module object."""

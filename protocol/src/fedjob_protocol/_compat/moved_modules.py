@@ -1,12 +1,17 @@
-"""The module paths of `fedjob_protocol` that released programs and stored pickles use."""
+"""The module paths of `fedjob_protocol` that released programs and stored pickles use.
+
+A leading dot stands for this package. `fedjob_protocol._compat.old_names` is the import hook that reads the tables.
+"""
 
 from typing import Final
 
-MOVED: Final[dict[str, list[str]]] = {
-    # These modules still exist, and have given some of their names to the listed ones.
+SPLIT: Final[dict[str, list[str]]] = {
     "._tables.fit": ["._registry.model_traits"],
     ".strategies": [],
-    # These modules have no file. With one successor, both paths give the same module object.
+}
+"""The modules that still exist, each with those that have taken over some of its names."""
+
+MOVED: Final[dict[str, list[str]]] = {
     "._baseline": ["._records.local_baseline"],
     "._meaning": ["._records.model_signature"],
     "._provenance": ["._records.provenance"],
@@ -95,4 +100,4 @@ MOVED: Final[dict[str, list[str]]] = {
     ".trial": ["._messages.trial"],
     ".yaml_files": ["._storage.yaml_files"],
 }
-"""The modules that hold the names of each path. A leading dot stands for ``fedjob_protocol``."""
+"""The paths without a file, each with its successors. With only one, both paths give the same module object."""

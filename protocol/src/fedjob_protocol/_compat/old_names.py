@@ -11,6 +11,8 @@ from typing import Any, Final
 
 MOVED: Final[dict[str, list[str]]] = {}
 """The modules that hold the names of each old path. `install` adds a package's ``_compat.moved_modules``."""
+_WITH_FILE: Final[set[str]] = set()
+"""The paths in `MOVED` that are still modules. A file at any other is left over from an earlier installation."""
 
 
 class _Finder:
@@ -20,7 +22,7 @@ class _Finder:
     def find_spec(name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name not in MOVED:
             return None
-        spec = PathFinder.find_spec(name, path, target)
+        spec = PathFinder.find_spec(name, path, target) if name in _WITH_FILE else None
         if spec is not None and spec.origin is not None:
             spec.loader = _Reduced(name, spec.origin)
             return spec
@@ -94,8 +96,10 @@ def _with_old_arguments(value: Any) -> Any:
 
 def install(package: str = "fedjob_protocol") -> None:
     """Make the old paths of one of our packages importable in this process."""
-    table = importlib.import_module(f"{package}._compat.moved_modules").MOVED
-    for old_path, successors in table.items():
+    tables = importlib.import_module(f"{package}._compat.moved_modules")
+    _WITH_FILE.add(package)
+    _WITH_FILE.update(resolve_name(path, package) for path in tables.SPLIT)
+    for old_path, successors in (tables.SPLIT | tables.MOVED).items():
         MOVED[resolve_name(old_path, package)] = [resolve_name(successor, package) for successor in successors]
     MOVED.setdefault(package, [])
     _forward(sys.modules[package])

@@ -1,9 +1,11 @@
-"""The module paths of `fedjob_aggregator` that released programs and stored pickles use."""
+"""The module paths of `fedjob_aggregator` that released programs and stored pickles use.
+
+A leading dot stands for this package. `fedjob_protocol._compat.old_names` is the import hook that reads the tables.
+"""
 
 from typing import Final
 
-MOVED: Final[dict[str, list[str]]] = {
-    # These modules still exist, and have given some of their names to the listed ones.
+SPLIT: Final[dict[str, list[str]]] = {
     "._aggregation.accumulator": ["fedjob_protocol._numerics.accumulator"],
     "._aggregation.elements": ["fedjob_protocol._steps.lazy_arrays"],
     "._aggregation.folding": [
@@ -18,7 +20,10 @@ MOVED: Final[dict[str, list[str]]] = {
     "._aggregation.strategy_loader": ["fedjob_protocol._steps.loading"],
     "._http.forwarding": ["._http.proxy"],
     "._storage.checkpoints": ["fedjob_protocol._storage.job_folder", "._storage.round_log", "._storage.failure_log"],
-    # These modules have no file. With one successor, both paths give the same module object.
+}
+"""The modules that still exist, each with those that have taken over some of its names."""
+
+MOVED: Final[dict[str, list[str]]] = {
     ".aggregation": ["._aggregation"],
     ".aggregation.accumulator": ["._aggregation.accumulator"],
     ".aggregation.budget": ["._aggregation.budget"],
@@ -70,4 +75,4 @@ MOVED: Final[dict[str, list[str]]] = {
     ".uploads": ["._uploads.reception"],
     ".writer": ["._writer"],
 }
-"""The modules that hold the names of each path. A leading dot stands for ``fedjob_aggregator``."""
+"""The paths without a file, each with its successors. With only one, both paths give the same module object."""

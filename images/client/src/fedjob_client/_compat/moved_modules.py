@@ -1,9 +1,11 @@
-"""The module paths of `fedjob_client` that released programs and stored pickles use."""
+"""The module paths of `fedjob_client` that released programs and stored pickles use.
+
+A leading dot stands for this package. `fedjob_protocol._compat.old_names` is the import hook that reads the tables.
+"""
 
 from typing import Final
 
-MOVED: Final[dict[str, list[str]]] = {
-    # These modules still exist, and have given some of their names to the listed ones.
+SPLIT: Final[dict[str, list[str]]] = {
     "._datasets.registry": ["._checks.shares"],
     "._datasets.table": ["._datasets.csv_table", "._datasets.reading.limits"],
     "._lifecycle.attributes": ["._compat.lifecycle"],
@@ -38,7 +40,10 @@ MOVED: Final[dict[str, list[str]]] = {
         ".flower.__main__",
     ],
     ".torch": [],
-    # These modules have no file. With one successor, both paths give the same module object.
+}
+"""The modules that still exist, each with those that have taken over some of its names."""
+
+MOVED: Final[dict[str, list[str]]] = {
     "._lifecycle._class_numbers": ["._lifecycle.class_numbers"],
     "._lifecycle.meaning": ["._lifecycle.model_signature"],
     "._vectorized": ["._vectorize.interface"],
@@ -306,4 +311,4 @@ MOVED: Final[dict[str, list[str]]] = {
     ".trial": ["._checks.trial"],
     ".worker": ["._tasks.trainer_thread"],
 }
-"""The modules that hold the names of each path. A leading dot stands for ``fedjob_client``."""
+"""The paths without a file, each with its successors. With only one, both paths give the same module object."""
