@@ -21,8 +21,8 @@ class Output(Generic[Facts]):
     content: str
     limits: str
     """The settings of the policy that limit it, and what it never contains."""
-    lines: Callable[[Facts], Iterable[str]] | None = None
-    """Words it for one job, with no line if the job does not get it. Absent for details that only the manual lists."""
+    lines: Callable[[Facts], Iterable[str]]
+    """Words it for one job, with no line if the job does not get it."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,5 +38,4 @@ class OutputGroup(Generic[Facts]):
     def lines(self, facts: Facts) -> Iterator[str]:
         """Yield the lines of the outputs that one job gets."""
         for output in self.outputs:
-            if output.lines is not None:
-                yield from output.lines(facts)
+            yield from output.lines(facts)

@@ -1,8 +1,8 @@
 """Everything that the engine sends from a site, whatever the workload. Declare a new kind of message here.
 
 Each output has its row in the manual, which ``make generate`` writes, and a function that words it for one job. The
-consent screen prints `what_leaves`. ``fedjob-client check`` has read the site's rows, so it shows real values where it
-can, and otherwise takes its phrases from here. A workload declares its own outputs in its part ``policy``.
+consent screen, ``fedjob-client check`` and the audit log all print `what_leaves` and `caveats`, so these depend on no
+row of the site. A workload declares its own outputs in its part ``policy``.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,14 +12,14 @@ from typing import Any, Final
 from fedjob_protocol._policy.output import Output, OutputGroup
 from fedjob_protocol._policy.terms import Consents
 from fedjob_protocol._policy.workload import all_policies, policy_of
-from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._records.local_baseline import CONFUSION, ROC
-from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol.config import ClientConfig
 
-COLUMN_NAMES: Final = "the numbers of columns and classes, and the columns' names or their hashes"
-UPDATE: Final = "the change that this site's rows make to the model"
+_NEWTON: Final = "Newton"
+_UPDATE: Final = "the change that this site's rows make to the model"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,11 +38,17 @@ class JobAtSite:
     """Fewest patients that a value needs to be told."""
     metrics: Sequence[str] | None
     """Names of the metrics that the site reports; ``None`` stands for all."""
+    sends_error_messages: bool
 
     @property
     def privacy(self) -> Privacy:
         """The job's protection, which may be empty."""
         return self.job.privacy or Privacy()
+
+    @property
+    def surveys_columns(self) -> bool:
+        """True if the site summarises a table's columns. With differential privacy, it tells only its size."""
+        return self.has_table and not self.privacy.differential
 
 
 def what_leaves(facts: JobAtSite) -> Iterator[str]:
@@ -55,17 +61,37 @@ def what_leaves(facts: JobAtSite) -> Iterator[str]:
     yield from _ANY_TIME.lines(facts)
 
 
+def caveats(facts: JobAtSite) -> Iterator[str]:
+    """Yield the sentences that follow the list of `what_leaves`."""
+    if facts.job.keeps_comparison:
+        yield "The model that this site trains alone stays here, and so do its figures and the verdict."
+    if facts.consents.small_groups:
+        yield f"The policy allows groups of fewer than {facts.min_cell} rows, whose figures can show single patients."
+        yield "With allowSmallGroups, they can show the values of a row that is alone in its class or category."
+    elif facts.min_cell == 1:
+        yield "With a minCell of 1, these figures can show the values of single rows."
+
+
 def all_outputs() -> list[OutputGroup[Any]]:
     """Return the outputs of the engine and of all workloads, in the order of the manual."""
     of_workloads = [policy.outputs for policy in all_policies() if policy.outputs is not None]
     return [_JOINING, _SURVEY, _TRAINING, *of_workloads, _OTHER_ALGORITHMS, _ANY_TIME]
 
 
-def metric_names(allowed: Sequence[str] | None) -> str:
+def has_model(job: ClientConfig) -> bool:
+    """Return false for a job that only adds up figures, and so has nothing to evaluate."""
+    return job.trainer is not None or job.model.name != "none"
+
+
+def _metric_names(allowed: Sequence[str] | None) -> str:
     """Name the metrics that a site reports, given ``report.metrics`` of its policy."""
     if allowed is None:
         return "all"
     return ", ".join(allowed) or "none"
+
+
+def _membership(_: JobAtSite) -> Iterator[str]:
+    yield "in a federation: the site's public key, the keys that it confirms, its offer, and its answer to the job"
 
 
 def _registration(_: JobAtSite) -> Iterator[str]:
@@ -74,8 +100,12 @@ def _registration(_: JobAtSite) -> Iterator[str]:
 
 def _column_names(facts: JobAtSite) -> Iterator[str]:
     is_surveyed = facts.has_table or facts.has_examples
-    if not is_surveyed and not facts.privacy.differential:
-        yield f"{COLUMN_NAMES}, if there are any"
+    if not is_surveyed:
+        yield "the numbers of columns and classes, and the columns' names or their hashes, if there are any"
+
+
+def _initial_model(_: JobAtSite) -> Iterator[str]:
+    yield "if this site is asked to create it: the initial model, and the types of its tensors"
 
 
 _JOINING: Final = OutputGroup[JobAtSite](
@@ -92,6 +122,7 @@ _JOINING: Final = OutputGroup[JobAtSite](
                 "Apart from the offer in your policy, only a rounded number of rows comes from your file. They "
                 "also tell whether your file can be read and, after your approval, the rule that refuses a job."
             ),
+            lines=_membership,
         ),
         Output(
             name="`join`",
@@ -115,14 +146,52 @@ _JOINING: Final = OutputGroup[JobAtSite](
             name="`init`, from one site only",
             content="The client sends the initial model, which of its tensors are statistics, and their types.",
             limits="No constant or excluded tensor is sent.",
+            lines=_initial_model,
         ),
     ),
 )
 
 
+def _file_summary(facts: JobAtSite) -> Iterator[str]:
+    if facts.surveys_columns:
+        yield "of the file: the numbers of rows used and left out, the label's settings, and guesses about its format"
+    elif facts.has_table:
+        yield "of the file: the number of rows, but no figure of a column"
+
+
 def _column_summaries(facts: JobAtSite) -> Iterator[str]:
-    if facts.has_table and not facts.privacy.differential:
-        yield "of each column: name, gaps, mean and spread, or its common values with their counts"
+    if facts.surveys_columns:
+        columns = "each column in privacy.columns" if facts.privacy.secure_aggregation else "each column"
+        yield f"of {columns}: name, kind, gaps, and whether it gives the label away"
+
+
+def _number_summaries(facts: JobAtSite) -> Iterator[str]:
+    if facts.surveys_columns:
+        yield "of a column of numbers: the count and the sums that give its mean and spread"
+
+
+def _category_summaries(facts: JobAtSite) -> Iterator[str]:
+    if facts.surveys_columns:
+        yield "of a column of categories: its common values with their counts, and whether it has rare ones"
+
+
+def _patient_counts(facts: JobAtSite) -> Iterator[str]:
+    if facts.surveys_columns:
+        yield "if a column identifies patients: whether some have several rows, and roughly how many, but no id"
+
+
+def _titles_and_flags(facts: JobAtSite) -> Iterator[str]:
+    if facts.surveys_columns:
+        yield "a column's title or unit, the range of a few codes, and flags for codes such as 999, names or dates"
+
+
+def _comparison(facts: JobAtSite) -> Iterator[str]:
+    if not facts.privacy.secure_aggregation or facts.privacy.differential:
+        return
+    if facts.has_table:
+        yield "masked flags: in which columns and classes this site differs from the totals, and its labels for no"
+    elif facts.has_examples:
+        yield "masked flags: which classes this site lacks, and whether some examples cannot be used"
 
 
 def _example_counts(facts: JobAtSite) -> Iterator[str]:
@@ -151,6 +220,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
                 "the file lacks, and its guesses about the file's format."
             ),
             limits="No row is sent.",
+            lines=_file_summary,
         ),
         Output(
             name="each column",
@@ -165,6 +235,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
             name="a column of numbers",
             content="The client sends the count, the sum, and the sum of squares.",
             limits="No minimum or maximum is sent.",
+            lines=_number_summaries,
         ),
         Output(
             name="a column of categories",
@@ -173,6 +244,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
                 "all rare values are in a list from the server."
             ),
             limits="No value that fewer than `minCell` rows have is sent.",
+            lines=_category_summaries,
         ),
         Output(
             name="patients, with [`group`](disclosure.md#patients-with-several-rows)",
@@ -182,6 +254,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
                 "two."
             ),
             limits="No id is sent. Wherever this page speaks of `minCell` rows, the client counts patients.",
+            lines=_patient_counts,
         ),
         Output(
             name="[titles and flags](../studies/survey.md#what-is-disclosed)",
@@ -192,6 +265,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
                 "have names, postcodes or dates."
             ),
             limits="`minCell` applies, and no withheld column is included.",
+            lines=_titles_and_flags,
         ),
         Output(
             name=(
@@ -203,6 +277,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
                 'you lack; and one byte of the hash of each common label that counts as "no".'
             ),
             limits="The flags follow from the figures above. The client answers once in each job.",
+            lines=_comparison,
         ),
         Output(
             name="pictures or texts",
@@ -225,15 +300,34 @@ def _algorithm_sums(job: ClientConfig) -> Iterator[str]:
 
 
 def _update(facts: JobAtSite) -> Iterator[str]:
-    if facts.job.traits.trains:
-        yield f"in each round: {UPDATE}"
-        yield from _algorithm_sums(facts.job)
+    if not facts.job.traits.trains:
+        return
+    yield f"in each round: {_UPDATE}{_noise_in_words(facts.privacy)}"
+    yield from _algorithm_sums(facts.job)
+    yield "with each update: the age of the stored state, the names of unread settings, and fixed words for warnings"
+
+
+def _noise_in_words(privacy: Privacy) -> str:
+    noise = privacy.differential
+    if noise is None:
+        return ""
+    if noise.unit is PrivacyUnit.RECORD:
+        return ", with noise that this site adds"
+    return f", clipped to {noise.clip_norm:g}, without noise: the site has to trust the server to add it"
 
 
 def _metrics(facts: JobAtSite) -> Iterator[str]:
     has_training_metrics = facts.job.traits.trains and not facts.privacy.hides_clients
     if facts.evaluates or has_training_metrics:
-        yield f"how well the model fits this site's rows (metrics: {metric_names(facts.metrics)})"
+        yield f"how well the model fits this site's rows (metrics: {_metric_names(facts.metrics)})"
+    if not facts.evaluates:
+        return
+    form = "as masked sums" if facts.privacy.secure_aggregation else "exact"
+    yield f"in an evaluation: the number of held-out examples, and their metrics, {form}"
+    if facts.sends_statistics and facts.job.trainer is None and not facts.has_examples:
+        condition = "" if facts.metrics is None else ", if report.metrics has all that follow from them"
+        groups = f"predictions and outcomes in groups of {facts.min_cell} rows or more"
+        yield f"the sums behind the metrics{condition}; of two classes, {groups}"
 
 
 def _baseline(facts: JobAtSite) -> Iterator[str]:
@@ -289,9 +383,19 @@ _TRAINING: Final = OutputGroup[JobAtSite](
 )
 
 
+def _newton_sums(facts: JobAtSite) -> Iterator[str]:
+    if facts.job.site_algorithm.name == _NEWTON:
+        yield "in each round: the sums that Newton asks for, of the loss, each coefficient, and each pair of them"
+
+
 def _sums_without_training(facts: JobAtSite) -> Iterator[str]:
-    if not facts.job.traits.trains:
+    if not facts.job.traits.trains and facts.job.site_algorithm.name != _NEWTON:
         yield from _algorithm_sums(facts.job)
+
+
+def _query_answers(facts: JobAtSite) -> Iterator[str]:
+    if facts.job.traits.has_queries:
+        yield "several times in a round: integers that answer the queries which the server chooses"
 
 
 _OTHER_ALGORITHMS: Final = OutputGroup[JobAtSite](
@@ -305,6 +409,7 @@ _OTHER_ALGORITHMS: Final = OutputGroup[JobAtSite](
                 "coefficient, and one sum for each pair of coefficients (two with class weights)."
             ),
             limits="`minRows`, `maxParameterRatio`, `allowSmallGroups`",
+            lines=_newton_sums,
         ),
         Output(
             name="`analyse`, in each round",
@@ -327,9 +432,42 @@ _OTHER_ALGORITHMS: Final = OutputGroup[JobAtSite](
                 "`algorithms`, `minRows`, `maxModelBytes` for each answer, and the algorithm's checks before the "
                 "first answer"
             ),
+            lines=_query_answers,
         ),
     ),
 )
+
+
+def _progress(facts: JobAtSite) -> Iterator[str]:
+    withheld = "; no training metrics" if facts.privacy.hides_clients else ""
+    yield f"in each round: the number of examples, and the progress and time of the work{withheld}"
+
+
+def _mask_seed(facts: JobAtSite) -> Iterator[str]:
+    secure = facts.privacy.secure_aggregation
+    if secure is None:
+        return
+    yield f"updates, counts and sums only masked: the server reads the sum over at least {secure.min_parties} parties"
+    yield "for each such sum, unmasked: the number of rows in use, public keys, a signature, and the seed of one mask"
+
+
+def _fingerprints(facts: JobAtSite) -> Iterator[str]:
+    if not facts.privacy.differential:
+        yield "a fingerprint of the data's files, and whether they have changed"
+    if facts.job.trainer or facts.job.site_algorithm.name not in STRATEGIES:
+        yield "a fingerprint of the code of each trainer or algorithm that is not built in"
+
+
+def _model_signature(facts: JobAtSite) -> Iterator[str]:
+    if has_model(facts.job):
+        yield "of any classes: their number and short checksums of their list; of any base model: a hash or a sketch"
+
+
+def _failures(facts: JobAtSite) -> Iterator[str]:
+    yield "if a task fails: the rule that refuses it, the name of a column that does not fit, or the error's type"
+    if facts.sends_error_messages:
+        yield "with report.errors: message, also the error's message, which can quote a cell"
+
 
 _ANY_TIME: Final = OutputGroup[JobAtSite](
     title="At any time",
@@ -344,6 +482,7 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
                 "sends your index, and under secure aggregation also keys, a signature and whether you have rows."
             ),
             limits="`report.metrics`",
+            lines=_progress,
         ),
         Output(
             name="`reveal`",
@@ -352,6 +491,7 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
                 "mask](secure-aggregation.md#the-protocol) from the total."
             ),
             limits="It does so under only one seal for each sum.",
+            lines=_mask_seed,
         ),
         Output(
             name="`survey`, and each round",
@@ -360,6 +500,7 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
                 "trainer or algorithm that is not built in, and whether the files have changed."
             ),
             limits="With differential privacy, it sends nothing about the files.",
+            lines=_fingerprints,
         ),
         Output(
             name="`join`, each round, and `evaluate`",
@@ -368,11 +509,13 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
                 "base model](fingerprints.md#classes-and-base-model), if the trainer has any."
             ),
             limits="It sends no names, and no hash of a single name among several.",
+            lines=_model_signature,
         ),
         Output(
             name="`join`, or any task that fails",
             content="The client sends the rule that refuses the job, or the name of a column that does not fit.",
             limits="No cell is sent, unless you set `report.errors: message`.",
+            lines=_failures,
         ),
     ),
 )

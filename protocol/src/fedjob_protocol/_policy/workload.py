@@ -57,12 +57,12 @@ class WorkloadPolicy:
 
     outputs: ClassVar[OutputGroup[Any] | None] = None
     """The figures that only this workload sends, for the manual."""
-    outputs_heading: ClassVar[str] = "also sent:"
-    """The line above these figures in ``fedjob-client check``."""
     statistics: ClassVar[frozenset[Purpose]] = frozenset()
     """The workload's own steps between rounds, which the approval of a job covers."""
     extra_models: ClassVar[tuple[str, ...]] = ()
     """Names for ``builtin:NAME`` in a policy that are not declared as models. A drafted policy lists them."""
+    strict_algorithms: ClassVar[tuple[str, ...]] = ()
+    """The workload's algorithms that a strict policy allows by default. A drafted policy lists them."""
     draft_comment: ClassVar[str | None] = None
     """A comment above ``trainers`` in a drafted policy."""
 

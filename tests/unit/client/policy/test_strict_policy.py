@@ -153,7 +153,7 @@ def test_check_and_the_audit_log_describe_a_study(tmp_path):
         "rows: 160 offered, 120 in the subset, 120 complete",
     ]
     auditor = Auditor(tmp_path / "audit.jsonl")
-    auditor.begin(job, member.join(job))
+    auditor.begin(job, member.join(job), member.site)
     auditor.write(Outgoing(task="join"), "server")
     line = json.loads((tmp_path / "audit.jsonl").read_text())
     assert (line["outcome"], line["columns"], line["analysis"]["study"]) == ("ill", ["age", "arm", "crp", "ill"], words)
@@ -169,7 +169,8 @@ def test_check_says_in_words_that_a_code_may_stand_for_a_gap(tmp_path):
 
 def test_the_audit_log_says_what_masks_do_not_hide(tmp_path):
     job, auditor = masked("ill ~ age + .site"), Auditor(tmp_path / "audit.jsonl")
-    auditor.begin(job, Member(tmp_path).join(job))
+    member = Member(tmp_path)
+    auditor.begin(job, member.join(job), member.site)
     auditor.write(Outgoing(task="join"), "server")
     assert "this site's own sums" in json.loads((tmp_path / "audit.jsonl").read_text())["analysis"]["sends"][-1]
 

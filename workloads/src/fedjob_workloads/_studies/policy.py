@@ -11,12 +11,12 @@ from typing import Any, Final
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._formula.tree import SITE, FormulaError
 from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTerms
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, STUDY, Selection, StudyParameters
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent import rules
@@ -29,6 +29,7 @@ class StudyPolicy(WorkloadPolicy):
     outputs = OUTPUTS
     statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON})
     extra_models = (ORDINAL,)
+    strict_algorithms = (STUDY,)
 
     @override
     def objections(self, job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
@@ -78,7 +79,7 @@ class StudyPolicy(WorkloadPolicy):
     @override
     def sent(self, job: ClientConfig, consents: Consents) -> Iterator[str]:
         if study := _valid_study(job):
-            yield from OUTPUTS.lines(StudyAtSite(study.selection(), consents))
+            yield from OUTPUTS.lines(StudyAtSite(_selection_at_any_site(study), consents))
 
     @override
     def risks(self, job: ClientConfig) -> Iterator[str]:
@@ -131,6 +132,14 @@ def _valid_study(job: ClientConfig) -> StudyParameters | None:
     """Return a job's study; ``None`` if it cannot be read, which the site's refusal explains."""
     study = _read_study(job)
     return None if isinstance(study, Objection) else study
+
+
+def _selection_at_any_site(study: StudyParameters) -> Selection:
+    """Expand a formula without a table. The dot stands for one column, or ``.:log(crp)`` would lose its term."""
+    try:
+        return study.selection(["any_other_column"])
+    except FormulaError:  # a site that has such a column refuses the study
+        return study.selection()
 
 
 def _outcome_text(study: StudyParameters) -> str:

@@ -101,8 +101,8 @@ class StudyTrainerPart(TrainerPart):
         return description.check_lines(config, trainer)
 
     @override
-    def audit_rows(self, config: ClientConfig, trainer: Trainer) -> tuple[list[str], list[str]] | None:
-        return description.audit_rows(config, trainer)
+    def audited_columns(self, trainer: Trainer) -> list[str] | None:
+        return description.audited_columns(trainer)
 
 
 def _frame_of(site: SiteTable) -> Frame:

@@ -47,7 +47,6 @@ class TreePolicy(WorkloadPolicy):
     """The policy for jobs with the model ``trees`` or the algorithm Boosting."""
 
     outputs = _OUTPUTS
-    outputs_heading = "sent for the trees:"
     draft_comment = f"Boosted trees need {_TRAINER} among the trainers. Their histograms can show single rows."
 
     @override

@@ -1,45 +1,40 @@
 """Load a job on the site's own rows, without any connection, and describe what would leave the site.
 
-``fedjob-client check`` and ``show`` call `disclosures` for a job that the policy permits. The rules on rows apply as in
-a real job, but the site's history of used rows does not change. Where it can, the description has real values: the
-summary that the survey would send before round 1, and the sums that the algorithm asks for in a round.
+``fedjob-client check`` calls `disclosures` for a job that the policy permits. That prints the consent screen's list of
+what is sent, after the *site's values*: the summary that the survey would send before round 1, the sums that the
+algorithm asks for in a round, and the fingerprints. The rules on rows apply as in a real job, but the site's history of
+used rows does not change.
 """
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final
 
 from fedjob_client._checks.channels import channel_lines
 from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._checks.spending import Plan, read_plan, spending
 from fedjob_client._checks.survey_lines import summary_lines
 from fedjob_client._datasets.downloads import local_data
-from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.records import record_demand
-from fedjob_client._policy.terms import site_consents
+from fedjob_client._program.sends import evaluation_refusal, permitted_facts
 from fedjob_client._program.service import load_job
 from fedjob_client._program.strict import guard_rows
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.statistics import summarise
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.training import announced_examples
-from fedjob_client._training.wrappers import examples_of, table_of
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, EvalConfig, Trainer
 from fedjob_protocol._codes.routes import SERVER_URL
-from fedjob_protocol._policy.what_leaves import COLUMN_NAMES, UPDATE, metric_names
+from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_protocol.config import ClientConfig
-
-CSV_COLUMNS: Final = f"sent before round 1: {COLUMN_NAMES}"
 
 
 def disclosures(
@@ -52,6 +47,17 @@ def disclosures(
     Raises:
         ClientError: The job would fail at this site.
     """
+    lines = site_values(site, config, manifest, state)
+    facts = permitted_facts(site, config)
+    lines.append("what leaves this site:")
+    lines += [f"  - {line}" for line in what_leaves(facts)]
+    return [*lines, *caveats(facts), *policy_of(config).risks(config)]
+
+
+def site_values(
+    site: SitePolicy, config: ClientConfig, manifest: Path | Plan | None, state: Callable[[], Path]
+) -> list[str]:
+    """Try a permitted job, and return the part of `disclosures` that needs the site's files; raise `ClientError`."""
     workload = trainer_part_of(config)
     if (lines := workload.check_unloaded(site, config, state)) is not None:
         return lines
@@ -68,17 +74,17 @@ def disclosures(
     if config.privacy is None:
         if isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
             trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))  # raises if the held-out rows do not fit
-        lines = list(_plain_lines(site, config, trainer, rehearse(trainer)))
+        lines = list(_plain_lines(config, trainer, rehearse(trainer)))
     else:
         noise = check_support(job)
-        lines = list(_private_lines(site, config, config.privacy, trainer))
+        lines = list(_private_lines(config, config.privacy, trainer))
         if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
             examples = announced_examples(trainer) or 0
             plan = manifest if isinstance(manifest, Plan) else read_plan(manifest)
             demand = record_demand(config)
             ledger = (demand, state()) if demand else None
             lines += spending(plan, noise, examples, ledger)
-    return [*lines, *fingerprints, *_workload_lines(site, config)]
+    return [*lines, *fingerprints]
 
 
 def surveyed_examples(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> ExampleTrainer:
@@ -101,11 +107,11 @@ def surveyed_examples(site: SitePolicy, config: ClientConfig, state: Callable[[]
     return trainer
 
 
-def example_lines(site: SitePolicy, config: ClientConfig, trainer: ExampleTrainer) -> Iterator[str]:
-    """Describe what a training on the result of `surveyed_examples` would send."""
+def example_lines(config: ClientConfig, trainer: ExampleTrainer) -> Iterator[str]:
+    """Return the site's values for a training on the result of `surveyed_examples`."""
     if config.privacy is None:
-        return _plain_lines(site, config, trainer, trainer.summary(Question()))
-    return _private_lines(site, config, config.privacy, trainer)
+        return _plain_lines(config, trainer, trainer.summary(Question()))
+    return _private_lines(config, config.privacy, trainer)
 
 
 def _fingerprint_lines(job: Loaded) -> Iterator[str]:
@@ -124,85 +130,26 @@ def _fingerprint_lines(job: Loaded) -> Iterator[str]:
         yield "sent of the base model: a sketch of 16 sums"
 
 
-def _workload_lines(site: SitePolicy, config: ClientConfig) -> Iterator[str]:
-    """Repeat what the consent screen says about the figures of the job's workload."""
-    workload = policy_of(config)
-    if sent := list(workload.sent(config, site_consents(site))):
-        yield workload.outputs_heading
-        yield from (f"  {line}" for line in sent)
-    yield from workload.risks(config)
-
-
-def _plain_lines(
-    site: SitePolicy, config: ClientConfig, trainer: Trainer, summary: SiteSummary | None
-) -> Iterator[str]:
-    """Describe a job without masks or noise; ``summary`` is its answer to the survey, if it has one."""
+def _plain_lines(config: ClientConfig, trainer: Trainer, summary: SiteSummary | None) -> Iterator[str]:
+    """Yield the values of a job without masks or noise; ``summary`` is its answer to the survey, if it has one."""
     if summary is not None:
         yield "sent before round 1:"
         yield from summary_lines(summary)
-    elif config.data.name == "csv":
-        yield CSV_COLUMNS
-
-    yield "sent in each round:"
-    if config.traits.has_site_code:
-        yield from (f"  {line}" for line in channel_lines(config, trainer))
-    else:
-        yield f"  {UPDATE}, and the number of examples"
-    if site.statistics and site.statistics.allow_small_groups:
-        yield "  with allowSmallGroups, these can show the values of a row that is alone in its class or category"
-    yield f"  metrics: {metric_names(site.report.metrics)}"
-    if site.statistics and config.trainer is None and examples_of(trainer) is None:
-        condition = "" if site.report.metrics is None else ", if report.metrics has all that follow from them"
-        groups = f"predictions and outcomes in groups of {site.statistics.min_cell} rows or more"
-        yield f"  the sums behind the metrics{condition}; of two classes, {groups}"
+    yield from _algorithm_lines(config, trainer)
 
 
-def _private_lines(site: SitePolicy, config: ClientConfig, privacy: Privacy, trainer: Trainer) -> Iterator[str]:
-    """Describe a job with secure aggregation or differential privacy."""
+def _private_lines(config: ClientConfig, privacy: Privacy, trainer: Trainer) -> Iterator[str]:
+    """Yield the values of a job with secure aggregation or differential privacy."""
     if (table := table_of(trainer)) is not None:
-        yield from _private_survey_lines(table, has_noise=privacy.differential is not None)
-    elif config.data.name == "csv":
-        yield CSV_COLUMNS
+        use = "not sent" if privacy.differential else "sent only as parts of sums"
+        yield f"this site's own figures, which are {use}:"
+        yield from summary_lines(summarise(table.site, Question(), table.limits))
+    yield from _algorithm_lines(config, trainer)
+    if refusal := evaluation_refusal(config):
+        yield f"an evaluation would be refused: {refusal}"
 
-    yield "sent in each round:"
-    yield "  the number of examples, and the time of the training; no training metrics"
+
+def _algorithm_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     if config.traits.has_site_code:
+        yield "sent in each round:"
         yield from (f"  {line}" for line in channel_lines(config, trainer))
-    else:
-        yield f"  {_private_update(privacy)}"
-    secure = privacy.secure_aggregation
-    if secure is not None:
-        yield f"  only masked: the server reads the sum over at least {secure.min_parties} parties"
-
-    try:
-        check_evaluation(config)
-    except RefusedError as error:
-        yield f"an evaluation would be refused: {error}"
-    else:
-        names = metric_names(site.report.metrics)
-        form = "exact" if secure is None else "as masked sums"
-        yield f"sent in an evaluation: the number of held-out examples, and their metrics ({names}), {form}"
-
-
-def _private_survey_lines(table: TableTrainer, *, has_noise: bool) -> Iterator[str]:
-    row_count = "sent before round 1: the number of rows"
-    if has_noise:
-        yield row_count
-    elif table.site.design.data_set is None:
-        yield f"{row_count}; masked counts and sums of the columns in privacy.columns"
-        yield "  then masked flags: in which columns this site differs from the totals, and its labels for no"
-    else:  # images or texts
-        yield f"{row_count}; masked counts of the classes"
-        yield "  then masked flags: which classes this site lacks, and whether some examples cannot be used"
-    use = "not sent" if has_noise else "sent only as parts of sums"
-    yield f"this site's own figures, which are {use}:"
-    yield from summary_lines(summarise(table.site, Question(), table.limits))
-
-
-def _private_update(privacy: Privacy) -> str:
-    noise = privacy.differential
-    if noise is None:
-        return UPDATE
-    if noise.unit is PrivacyUnit.RECORD:
-        return f"{UPDATE}, with noise that this site adds"
-    return f"{UPDATE}, clipped to {noise.clip_norm:g}, without noise: the site has to trust the server to add it"

@@ -28,10 +28,10 @@ from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.names import Label
 from fedjob_protocol._policy import sum_rules, terms
+from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._privacy.secure_api import Identity
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES
 from fedjob_protocol._registry.builtin import TRAITS
-from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.wire import Identifier, Message, is_absent
 
@@ -236,11 +236,17 @@ class SiteFile(SitePolicy):
     is_complete: ClassVar[bool] = True
 
 
+def strict_algorithms() -> tuple[str, ...]:
+    """Return the algorithms that a strict policy allows unless it lists others."""
+    of_workloads = [name for policy in all_policies() for name in policy.strict_algorithms]
+    return (PLAIN_UPDATES, "Newton", *of_workloads)
+
+
 class StrictFile(SiteFile):
     """A policy with ``strict: true``."""
 
     data: Mapping[str, StrictData] = Field(default={})
-    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", STUDY)
+    algorithms: _Algorithms = Field(default_factory=strict_algorithms)
 
 
 NO_SITE: Final = SitePolicy()

@@ -16,11 +16,13 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.audit import AuditLog, Entry
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.outgoing import Outgoing
-from fedjob_client._policy.policy import BUILT_IN
+from fedjob_client._policy.policy import BUILT_IN, SitePolicy
+from fedjob_client._program.sends import permitted_facts
 from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_client._training.wrappers import current_preparation
 from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policies_of, policy_of
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._tables.summary import UNUSABLE
@@ -72,11 +74,10 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     if loaded.provenance and loaded.provenance.told.code:
         analysis["code"] = loaded.provenance.told.code
 
-    if of_workload := trainer_part_of(asked).audit_rows(asked, loaded.trainer):
-        columns, sends = of_workload
+    columns = trainer_part_of(asked).audited_columns(loaded.trainer)
+    if columns is not None:
         subject["columns"] = columns
         analysis["namedOnly"] = _named_only(loaded)
-        analysis["sends"] = sends
         return subject
 
     if (label := data.parameters.get("label")) is not None:
@@ -126,9 +127,12 @@ class Auditor:
         self._last_columns: list[str] | None = None
         self._is_failing = False
 
-    def begin(self, asked: ClientConfig, loaded: Loaded) -> None:
+    def begin(self, asked: ClientConfig, loaded: Loaded, site: SitePolicy) -> None:
         """Name an accepted job in the following lines."""
-        self.subject = partial(_refreshed, _accepted_subject(asked, loaded), loaded)
+        subject = _accepted_subject(asked, loaded)
+        facts = permitted_facts(site, loaded.config)
+        subject["analysis"]["sends"] = [*what_leaves(facts), *caveats(facts), *policy_of(asked).risks(asked)]
+        self.subject = partial(_refreshed, subject, loaded)
 
     def write(self, about: Outgoing, server: str, size: int | None = None, digest: str | None = None) -> None:
         """Write a line, and wait until it is on the disk. May be called from any thread.

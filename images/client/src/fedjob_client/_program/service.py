@@ -145,7 +145,7 @@ class Service:
         if self.guard is not None:
             loaded.check_preparation = self.guard.check_preparation
         if self.is_outside:
-            self._auditor.begin(asked, loaded)
+            self._auditor.begin(asked, loaded, self.settings.site)
         self._take_steps(Turns(loaded, None, worker=self.worker), loaded.config, asked, party)
 
     def _take_steps(self, turns: Turns, config: ClientConfig, asked: ClientConfig, party: Party | None) -> None:

@@ -91,18 +91,18 @@ class TrainerPart:
         return None
 
     def check_unloaded(self, site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str] | None:
-        """Return the output of `fedjob-client check` without loading the job, or ``None`` to have it loaded.
+        """Return the site's values for `fedjob-client check` without loading the job, or ``None`` to have it loaded.
 
         Use this if loading would download files. ``state`` returns the site's state folder.
         """
         return None
 
     def check_loaded(self, config: ClientConfig, trainer: Trainer) -> list[str] | None:
-        """Return the output of `fedjob-client check`, or ``None`` for the usual description of a training."""
+        """Return the site's values for `fedjob-client check`, or ``None`` for the usual ones of a training."""
         return None
 
-    def audit_rows(self, config: ClientConfig, trainer: Trainer) -> tuple[list[str], list[str]] | None:
-        """Return the columns that an accepted job reads, and a line for each thing that its rounds send.
+    def audited_columns(self, trainer: Trainer) -> list[str] | None:
+        """Return the columns that an accepted job reads.
 
         With ``None``, the audit log records the job's inputs and its label.
         """

@@ -13,14 +13,14 @@ from fedjob_client._differential.support import check_settings
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol.config import ClientConfig, ModelConfig
-from fedjob_workloads._finetuning.consent.description import OUTPUTS, tuning_in_words
+from fedjob_workloads._finetuning.consent.description import tuning_in_words
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers import libraries
 from fedjob_workloads._finetuning.trainers.bases import verified
 
 
 def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str]:
-    """Describe what a permitted job would send; raise `ClientError`. ``state`` finds the site's state directory."""
+    """Describe the base and the examples; raise `ClientError`. ``state`` finds the site's state directory."""
     libraries.require(libraries.TRAINING, f"model {config.model.name}")
     if config.privacy and config.privacy.differential:
         check_settings(config, config.privacy.differential.unit)
@@ -28,8 +28,7 @@ def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path
     return [
         *_base_lines(site, config.model),
         "sent of the base model: a hash of its digest",
-        *(f"sent {line}" for line in OUTPUTS.lines(config)),
-        *example_lines(site, config, trainer),
+        *example_lines(config, trainer),
     ]
 
 

@@ -79,8 +79,18 @@ def _fit(facts: StudyAtSite) -> Iterator[str]:
         yield "for the random intercept: this site's likelihood and its derivatives"
 
 
+def _follow_up(facts: StudyAtSite) -> Iterator[str]:
+    if facts.selection.formula.time:
+        yield "sums of the follow-up times, and flags such as whether events recur or a group is too small for a curve"
+
+
+def _curves(facts: StudyAtSite) -> Iterator[str]:
+    tells_times = facts.selection.parameters.time_grid or facts.consents.event_times
+    if facts.selection.formula.time and tells_times:
+        yield "for survival curves and the log-rank test: at each time, the events and the rows at risk in each group"
+
+
 def _sums_by_time(facts: StudyAtSite) -> Iterator[str]:
-    """Word the sums of a Cox model across sites. Survival curves need a part of them, so this covers both."""
     if facts.selection.parameters.time_grid:
         yield "for each step of the time grid: events, rows at risk, and sums of their columns"
     elif facts.selection.formula.time and facts.consents.event_times:
@@ -156,6 +166,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "rows, and no event times."
             ),
             limits="`strict`",
+            lines=_follow_up,
         ),
         Output(
             name="Kaplan-Meier curves and the log-rank test, also with `strata(.site)`",
@@ -167,6 +178,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "This needs `allowEventTimes`, or [a wide `timeGrid`](../studies/survival.md#what-is-disclosed). "
                 "With neither setting, the report has no curves. The site refuses a job whose grid is too fine."
             ),
+            lines=_curves,
         ),
         Output(
             name="a Cox model without `strata(.site)`",

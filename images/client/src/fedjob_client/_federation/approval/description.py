@@ -8,18 +8,15 @@ caller removes control characters from the lines.
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._federation.approval.computation import computation_lines, literal
 from fedjob_client._policy.mandate import Mandate, differences
-from fedjob_client._policy.offers import format_for, has_examples
 from fedjob_client._policy.policy import Allowance, SitePolicy
-from fedjob_client._policy.terms import site_consents
+from fedjob_client._program.sends import announced_facts
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._policy.what_leaves import JobAtSite, what_leaves
+from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol._tables.summary import TABLE
 
 _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own figures.",
@@ -76,22 +73,10 @@ def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
         yield "Code that is not fedjob's decides that. If it is honest, it sends only this:"
     else:
         yield "The rows stay here. These figures are computed from them, and go to the coordinator:"
-    facts = JobAtSite(
-        job=config,
-        evaluates=analysis.evaluates,
-        has_table=config.data.name in policy.data and format_for(policy, config) == TABLE,
-        has_examples=has_examples(policy, config.data.name),
-        sends_statistics=policy.statistics is not None,
-        consents=site_consents(policy),
-        min_cell=(policy.statistics or Disclosure()).min_cell,
-        metrics=policy.report.metrics,
-    )
+    facts = announced_facts(policy, analysis)
     for line in what_leaves(facts):
         yield f"- {line}"
-    if config.keeps_comparison:
-        yield "The model that this site trains alone stays here, and so do its figures and the verdict."
-    if facts.consents.small_groups:
-        yield f"The policy allows groups of fewer than {facts.min_cell} rows, whose figures can show single patients."
+    yield from caveats(facts)
 
 
 def _protection(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:

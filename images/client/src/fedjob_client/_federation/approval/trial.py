@@ -25,21 +25,22 @@ def policy_to_check(site: SitePolicy, state_dir: Path) -> SitePolicy:
 
 
 def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> list[str]:
-    """Return the lines of `fedjob-client check` for a job that the policy allows."""
+    """Return the lines that `fedjob-client check` adds to the consent screen, for a job that the policy allows."""
     analysis = mandate.analysis
     if analysis.code:
         return ["The job was not tried, since that would run its code."]
     prepare_environment(os.environ)
-    from fedjob_client._checks.member import disclosures  # noqa: PLC0415 - imports NumPy
+    from fedjob_client._checks.member import site_values  # noqa: PLC0415 - imports NumPy
     from fedjob_client._checks.spending import Plan  # noqa: PLC0415
 
     rounds = min(max(analysis.rounds, 1), MAX_TRAININGS)
     plan = Plan.model_validate({"rounds": rounds, "training": analysis.training.model_dump()})
     try:
         site = under_mandate(policy, mandate)
-        return disclosures(site, permitted(site, mandate.config), plan, lambda: state_dir)
+        values = site_values(site, permitted(site, mandate.config), plan, lambda: state_dir)
     except ClientError as error:
         return [
             f"The site would refuse the job: {explained(error)}",
             "Once the job is approved, the coordinator learns of this refusal.",
         ]
+    return values or ["The site would accept the job."]

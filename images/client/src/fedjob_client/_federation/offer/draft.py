@@ -30,7 +30,7 @@ from fedjob_client._policy.offers import (
     has_parquet,
     set_parameters,
 )
-from fedjob_client._policy.policy import BUILT_IN, SitePolicy
+from fedjob_client._policy.policy import BUILT_IN, SitePolicy, strict_algorithms
 from fedjob_client._policy.policy_file import check_record_rules, edited_policy, parse_policy
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
@@ -63,7 +63,7 @@ data: {{}}
 
 # The models and methods that jobs may use. FedAvg stands for all that take plain updates.
 {_WORKLOAD_COMMENTS}trainers: []
-algorithms: [FedAvg, Newton, Study]
+algorithms: [{", ".join(strict_algorithms())}]
 
 statistics:
   # Fewest patients who must have a value before it is named.
