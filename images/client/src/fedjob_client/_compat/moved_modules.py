@@ -7,7 +7,9 @@ from typing import Final
 
 SPLIT: Final[dict[str, list[str]]] = {
     "._datasets.registry": ["._checks.shares"],
-    "._datasets.table": ["._datasets.csv_table", "._datasets.reading.limits"],
+    "._checks.member": ["._compat.renamed"],
+    "._datasets.csv_table": ["._datasets.csv_parameters"],
+    "._datasets.table": ["._datasets.csv_table", "._datasets.csv_parameters", "._datasets.reading.limits"],
     "._lifecycle.attributes": ["._compat.lifecycle"],
     "._policy.policy": ["._compat.renamed"],
     "._program.routes": [

@@ -52,6 +52,7 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
         "columns": [column.name for column in declared_columns] if declared_columns else None,
         "outcome": None if outcome is None else str(outcome),
         "model": asked.model.name,
+        "base": None,
         "analysis": analysis,
     }
     for workload in policies_of(asked):
