@@ -1,5 +1,8 @@
 """Watch the jobs of a cluster, and drive each in its own task while this operator holds the Lease.
 
+The Lease is the Kubernetes object that elects one operator. `Watches` pass events to the `Supervisor`, which keeps a
+`JobDriver` for each job.
+
 kopf watches jobs and pods in its own thread and event loop: it cancels all tasks of its loop when it ends, and it ends
 when one watch fails. Then it is restarted, while jobs are driven as before. Only low-level event handlers are used, so
 kopf writes nothing: no finalizers, annotations or Events.
@@ -67,6 +70,7 @@ RESTART_SECONDS: Final = 2.0
 WATCH_END_SECONDS: Final = 0.5
 """Time limit for tasks of failed watches to end."""
 CHUNK: Final = 50
+"""Objects per page of a list."""
 JOBS_CHUNK: Final = 5
 """Jobs per page of a list: parsing may take 40 MB for each."""
 WATCH_STEADY_SECONDS: Final = 30.0
@@ -93,8 +97,10 @@ class Watches:
     _PODS: ClassVar[str] = WATCHED
 
     def __post_init__(self) -> None:
-        self._second = _FederationWatches(self.log_in, self.federations, self.namespaces) if self.federations else None
-        self._call = asyncio.get_running_loop().call_soon_threadsafe
+        self._federation_watches: Watches | None = None
+        if self.federations:
+            self._federation_watches = _FederationWatches(self.log_in, self.federations, self.namespaces)
+        self._call_in_main_loop = asyncio.get_running_loop().call_soon_threadsafe
         self._thread = threading.Thread(target=self._run, name="watches", daemon=True)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop: asyncio.Event | None = None
@@ -115,13 +121,14 @@ class Watches:
         """
         now = self.monotonic()
         since = self._failing_since
-        return 0.0 if since is None or now - self._started_at > WATCH_STEADY_SECONDS else now - since
+        has_recovered = now - self._started_at > WATCH_STEADY_SECONDS
+        return 0.0 if since is None or has_recovered else now - since
 
     def start(self) -> None:
         """Start the thread."""
         self._thread.start()
-        if self._second:
-            self._second.start()
+        if self._federation_watches:
+            self._federation_watches.start()
 
     def stop(self) -> None:
         """Stop; block until the thread has ended, at most for `STOP_SECONDS`."""
@@ -132,8 +139,8 @@ class Watches:
             with contextlib.suppress(RuntimeError):  # the loop has just ended by itself
                 loop.call_soon_threadsafe(stop.set)
         deadline = time.monotonic() + STOP_SECONDS
-        if self._second:
-            self._second.stop()
+        if self._federation_watches:
+            self._federation_watches.stop()
         self._thread.join(max(deadline - time.monotonic(), 0))
 
     def _run(self) -> None:
@@ -184,7 +191,8 @@ class Watches:
         try:
             while not self._is_stopped.is_set():
                 try:
-                    await client.list(JOBS, next(iter(self.namespaces), None), limit=1)
+                    any_namespace = next(iter(self.namespaces), None)
+                    await client.list(JOBS, any_namespace, limit=1)
                 except ApiRefusedError as error:
                     if not error.is_absent:
                         raise
@@ -210,13 +218,14 @@ class Watches:
 
         @kopf.on.event(GROUP, VERSION, self._KIND.plural, id="job", registry=registry)
         async def on_job(event: kopf.RawEvent, **_: Any) -> None:
-            self._call(self.supervisor.on_event, dict(event["object"]), event["type"] == "DELETED")
+            self._call_in_main_loop(self.supervisor.on_event, dict(event["object"]), event["type"] == "DELETED")
 
         @kopf.on.event("v1", "pods", id="pod", registry=registry)
         async def on_pod(event: kopf.RawEvent, **_: Any) -> None:
-            if event["type"] is None:
-                self._call(self.supervisor.listed_again)
-            self._call(self.supervisor.on_pod, dict(event["object"]), event["type"] == "DELETED")
+            is_from_list = event["type"] is None  # kopf lists all pods when a watch starts
+            if is_from_list:
+                self._call_in_main_loop(self.supervisor.listed_again)
+            self._call_in_main_loop(self.supervisor.on_pod, dict(event["object"]), event["type"] == "DELETED")
 
         return registry
 
@@ -231,13 +240,15 @@ class _FederationWatches(Watches):
     async def _wait_until_served(self) -> None:
         client = KubeClient(await self.log_in())
         failures = 0
+        namespaces: Collection[str | None] = self.namespaces or (None,)  # None is the whole cluster
         try:
             while self._stop and not self._is_stopped.is_set():
                 try:
-                    for namespace in [*self.namespaces] if self.namespaces else (None,):
+                    for namespace in namespaces:
                         await client.list(FEDERATIONS, namespace, limit=1)
                 except ApiRefusedError as error:
-                    if (failures := failures + 1) == 1:
+                    failures += 1
+                    if failures == 1:
                         log.warning("ignoring Federations until their CRD and the chart's roles are applied: %s", error)
                     pause = backoff_seconds(failures, RESTART_SECONDS, WATCH_STEADY_SECONDS)
                     await wait_while(lambda: not self._is_stopped.is_set(), self._stop, pause)
@@ -371,7 +382,7 @@ class JobDriver:
         clock = shared.clock
         self.cache = PodCache(key, lambda: self.reconciler.wake(), shared.without_room)  # noqa: PLW0108 - created below
         self._pods = KubePods(api, self.cache, shared.platform.jobs, shared.job_key(key.uid), failed=self.refresh_soon)
-        self._hold_ups = HoldUps(api, self.cache, clock)
+        self._hold_ups = HoldUps(api, self.cache, clock)  # reads from Events why pods do not start
         self._budgets = DisruptionBudgets(api, key, shared.platform.jobs, clock)
         self.store = KubeJobStore(
             api,
@@ -383,7 +394,7 @@ class JobDriver:
         )
         self._hub = shared.hub(self._pods) if shared.hub else None
         self.is_deleted = False
-        """Set before the task is cancelled, if that is not for the loss of the Lease."""
+        """True if the task ends because the job is deleted, and not because this operator has lost the Lease."""
         reader = partial(read_log, shared.login, key) if shared.login else None
         self.reconciler: Reconciler = Reconciler(
             store=self.store,
@@ -416,7 +427,7 @@ class JobDriver:
             self.is_deleted = True
         finally:
             self.cache.close()
-            # Together: a starved operator has only `END_SECONDS` to stop.
+            # Cancel them together: even on a busy node, all tasks have to end within `END_SECONDS`.
             await cancel_all({refresh, hold_ups, budgets})
             if self.is_deleted and self._hub and self.store.job:
                 await self._hub.forget(self.store.job)
@@ -448,6 +459,7 @@ MAX_BACKOFF_SECONDS: Final = 60.0
 STEADY_SECONDS: Final = 120.0
 """Running time after which a failed task starts again with the shortest back-off."""
 END_SECONDS: Final = 5.0
+"""Time for the tasks of all jobs to end when this operator stops leading."""
 CONTROLLER: Final = f"{GROUP}/operator"
 
 
@@ -512,11 +524,14 @@ class Supervisor:
         """Process an event of a pod; the driver of a job lists its pods when it starts."""
         key = job_of(document)
         job = self._jobs.get(key.uid) if key else None
-        if key and job and job.driver and job.key.namespace == key.namespace:
-            if is_deleted:
-                job.driver.cache.remove(uid_of(document))
-            else:
-                job.driver.cache.put(document)
+        if key is None or job is None or job.driver is None:
+            return
+        if job.key.namespace != key.namespace:  # a pod of another namespace only claims to belong to the job
+            return
+        if is_deleted:
+            job.driver.cache.remove(uid_of(document))
+        else:
+            job.driver.cache.put(document)
 
     def want_model(self, job_uid: str) -> tuple[PodView, ...]:
         """Tell the driver of a job that another job is about to fetch its model; return the job's pods."""
@@ -553,7 +568,7 @@ class Supervisor:
         """Drive a job until it is deleted; start again after unexpected errors, with a growing back-off."""
         loop = asyncio.get_running_loop()
         failures = 0
-        reported = ""
+        last_cause = ""
         while True:
             started = loop.time()
             try:
@@ -561,13 +576,15 @@ class Supervisor:
                 await job.driver.run()
                 break
             except Exception as error:  # an error of one job must not end the others
-                failures = 1 if loop.time() - started > STEADY_SECONDS else failures + 1
+                ran_steadily = loop.time() - started > STEADY_SECONDS
+                failures = 1 if ran_steadily else failures + 1
                 pause = backoff_seconds(failures, FIRST_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS)
                 metrics.RESTARTS.inc()
-                what = f"{type(error).__name__}: {error}"
+                cause = f"{type(error).__name__}: {error}"
+                needs_traceback = cause != last_cause
                 message = "reconciling job %s failed, retrying in %g s: %s"
-                log.exception(message, job.key, pause, what, exc_info=error if what != reported else None)
-                reported = what
+                log.exception(message, job.key, pause, cause, exc_info=error if needs_traceback else None)
+                last_cause = cause
             finally:
                 job.driver = None
             await asyncio.sleep(pause * random.uniform(0.75, 1.0))  # noqa: S311 - jitter

@@ -1,4 +1,8 @@
-"""Liveness and readiness probes, answered by a separate thread, so that they work while the event loop is blocked."""
+"""Answer the kubelet's liveness and readiness probes of the operator.
+
+A separate thread serves them, so that they work while the event loop is blocked. The operator is alive while its event
+loop runs, its watches of the cluster work, and some operator holds the Lease, the object that elects the active one.
+"""
 
 import asyncio
 import json
@@ -40,18 +44,18 @@ class Heart:
     monotonic: Callable[[], float]
 
     def __post_init__(self) -> None:
-        self._beat = self.monotonic()
+        self._last_beat = self.monotonic()
 
     async def run(self) -> None:
         """Record that the event loop is running; until cancelled."""
         while True:
-            self._beat = self.monotonic()
+            self._last_beat = self.monotonic()
             await asyncio.sleep(BEAT_SECONDS)
 
     def verdict(self) -> ProbeResult:
         """Return the answer to a liveness probe; called from another thread."""
         problem = ""
-        if (seconds := self.monotonic() - self._beat) > LOOP_SECONDS:
+        if (seconds := self.monotonic() - self._last_beat) > LOOP_SECONDS:
             problem = f"the event loop has been blocked for {seconds:.0f} s"
         elif (seconds := self.unsettled()) > LEASE_SECONDS:
             problem = f"no holder of the Lease for {seconds:.0f} s, though the API server answers"
@@ -77,7 +81,8 @@ class _Handler(Handler):
     def do_GET(self) -> None:  # noqa: N802 - called by the base class
         status = HTTPStatus.NOT_FOUND
         document = {"paths": list(self.server.probes)}
-        if probe := self.server.probes.get(self.path.partition("?")[0]):
+        path, _, _ = self.path.partition("?")
+        if probe := self.server.probes.get(path):
             document = asdict(probe())
             status = HTTPStatus.OK if document["ok"] else HTTPStatus.INTERNAL_SERVER_ERROR
         self.send(status, json.dumps(document).encode() + b"\n", {"Content-Type": "application/json"})

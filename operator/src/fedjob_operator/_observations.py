@@ -3,6 +3,9 @@
 Each finished action is recorded with `learn` or `fail`, and the reconcile loop gets a frozen snapshot from `look` for
 each decision. Most answers are kept by incarnation, the identity of one run of a program, and are dropped when it is
 gone. Nothing is stored: a new operator asks again.
+
+A replica is one of the job's aggregators. A member is a client that a site runs itself. An exchange is one question to
+the clients, such as an evaluation. In a secure sum, each pod or member answers it as a party, with a masked input.
 """
 
 from collections.abc import Callable, Mapping
@@ -49,7 +52,13 @@ from fedjob_protocol.aggregator_api import (
 
 Item = TypeVar("Item")
 
-_ON_ROUNDS = (actions.OpenRound, actions.WatchRound, actions.ReportFailure, actions.RecordEvaluation, actions.SendSeeds)
+_ROUND_CALLS = (
+    actions.OpenRound,
+    actions.WatchRound,
+    actions.ReportFailure,
+    actions.RecordEvaluation,
+    actions.SendSeeds,
+)
 _OUT_OF_DATE = frozenset(
     {
         ErrorCode.NOT_FOUND,
@@ -71,12 +80,12 @@ class Observations:
 
     def __init__(self, began_at: datetime | None = None, *, has_rival: bool = False) -> None:
         self._seen = Observed(began_at=began_at, has_rival=has_rival)
-        self._members: frozenset[str] = frozenset()
+        self._member_incarnations: frozenset[str] = frozenset()
         self._had_programs = False
 
     def look(self, pods: tuple[PodView, ...], *, others_lack_room: bool = False) -> Observed:
         """Return all observations together with the current pods; drop those of programs that are gone."""
-        running = {pod.incarnation for pod in pods} | self._members
+        running = {pod.incarnation for pod in pods} | self._member_incarnations
         if not running.issuperset(self._seen.replicas):
             self.update(replicas={key: replica for key, replica in self._seen.replicas.items() if key in running})
         if not running.issuperset(self._seen.infos):
@@ -85,9 +94,10 @@ class Observations:
         if not running.issuperset(self._seen.logs):
             self.update(logs={key: log for key, log in self._seen.logs.items() if key in running})
         self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
-        has_programs = bool(self._members) or any(pod.phase is not PodPhase.EXITED for pod in pods)
+        has_programs = bool(self._member_incarnations) or any(pod.phase is not PodPhase.EXITED for pod in pods)
         if self._had_programs and not has_programs:
-            # Answers outlive on-demand pods, but not a suspension, in which files and images may be corrected.
+            # The job has released all its pods, as in a suspension. Files and images may be corrected meanwhile, so
+            # ask again afterwards. Only secure sums stay, whose key has no question.
             secure_sums = {key: replies for key, replies in self._seen.replies.items() if key.question is None}
             self.update(replies=secure_sums)
         self._had_programs = has_programs
@@ -116,7 +126,7 @@ class Observations:
             case _, OriginSeen():
                 self.update(origin=answer)
             case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
-                self._set(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
+                self._set_replica(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
@@ -125,6 +135,7 @@ class Observations:
             case actions.AskClients(), StepView():
                 self._learn_answers(action, answer)
             case actions.AskClients(), EvaluationView() | HostEvaluations() | SurveyView() | Summaries():
+                # A client of an older release has answered at its own routes; convert that to a `StepView`.
                 self._learn_answers(*moved(actions.__name__, "as_step")(action, answer))
             case actions.AskParty(), PartyView():
                 self._learn_party(action, answer)
@@ -152,10 +163,11 @@ class Observations:
             round=_round_of(action),
         )
         self.update(failures={**self._seen.failures, action.key: failure})
-        if code == ErrorCode.STALE_TERM and isinstance(action, Call) and action.pod.relay is None:
+        is_direct_call = isinstance(action, Call) and action.pod.relay is None  # not one to a member
+        if code == ErrorCode.STALE_TERM and is_direct_call:  # another operator has taken over
             self.update(replicas={})
-        elif code in _OUT_OF_DATE and isinstance(action, _ON_ROUNDS):
-            self._set(action.pod.incarnation, None)
+        elif code in _OUT_OF_DATE and isinstance(action, _ROUND_CALLS):
+            self._set_replica(action.pod.incarnation, None)
 
     def _keep_failures(self, is_kept: Callable[[str, CallFailure], bool]) -> None:
         if not (failures := self._seen.failures):
@@ -165,7 +177,7 @@ class Observations:
             self.update(failures=left)
 
     def _forget_failures(self, action: Action) -> None:
-        """Drop failures of an action that succeeded, and missing answers of the program that answered it."""
+        """Drop the failure of an action that has succeeded, and those of calls that its program had not answered."""
         answered = action.pod.incarnation if isinstance(action, Call) else None
 
         def still_stands(key: str, failure: CallFailure) -> bool:
@@ -180,7 +192,7 @@ class Observations:
     def _with_clients(
         self, known: Mapping[str, Mapping[int, Item]], host: PodView, answers: Mapping[int, Item]
     ) -> dict[str, Mapping[int, Item]]:
-        """Return the answers of running hosts, with further ones."""
+        """Add a host's answers by client to the known ones, and drop those of hosts that are gone."""
         running = {key: by_client for key, by_client in known.items() if key in self._seen.infos}
         return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
 
@@ -188,7 +200,8 @@ class Observations:
         """Keep the answers of the clients that were asked: a member must not speak for others."""
         pod = action.pod
         task = action.task
-        lacks_masks = task.sum_name is not None and any(answer.value for answer in view.answers.values())
+        is_secure_sum = task.sum_name is not None
+        lacks_masks = is_secure_sum and any(answer.value for answer in view.answers.values())
         if view.purpose is not task.purpose or lacks_masks:
             return
         empty = Reply(task=task, incarnation=pod.incarnation, attempt=task.masked_attempt)
@@ -198,6 +211,7 @@ class Observations:
         self._add_replies(Exchange.of(task), pod, replies)
 
     def _learn_party(self, action: actions.AskParty, view: PartyView) -> None:
+        """Merge a party's answer with its earlier ones in this attempt: its keys, masked input and seed come apart."""
         pod = action.pod
         name = action.sum
         exchange = Exchange(purpose=name.purpose, round=name.round)
@@ -211,8 +225,10 @@ class Observations:
         self._add_replies(exchange, pod, {pod.index: replace(reply, party=party, roster_size=size)})
 
     def _add_replies(self, exchange: Exchange, pod: PodView, replies: Mapping[int, Reply]) -> None:
+        """Keep the replies of a pod, and drop those of earlier rounds."""
         known = {key: earlier for key, earlier in self._seen.replies.items() if key.round >= exchange.round}
-        if all(key.round == exchange.round for key in known):  # otherwise it is a late answer
+        is_late = any(key.round > exchange.round for key in known)
+        if not is_late:
             added = {(pod.role, index): reply for index, reply in replies.items()}
             self.update(replies=known | {exchange: {**known.get(exchange, {}), **added}})
 
@@ -224,11 +240,11 @@ class Observations:
             self.update(hub=replace(hub, report=answer))
         elif isinstance(answer, JobView):
             self.update(hub=replace(hub, job=answer, announced=action))
-            if not answer.is_admitted:  # the agents stop these members
+            if not answer.is_admitted:  # the sites stop their members while the hub does not let the job run
                 self.update(members=None)
 
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
-        """Keep the rest of the first answer: weights depend on it."""
+        """Take only the device from a client's second answer. Its number of examples must stay: weights rest on it."""
         if first := self._seen.infos.get(incarnation):
             fields = ("backend", "device_problem", "idle_gpus", "is_backend_unknown")
             info = first.model_copy(update={name: getattr(answer, name) for name in fields})
@@ -242,10 +258,10 @@ class Observations:
     def _learn_members(self, listed: tuple[Member, ...]) -> None:
         members = {member.client: member for member in listed}
         if members != self._seen.members:
-            self._members = frozenset(incarnation_of(member) for member in listed)
-            self.update(members=members, dismissed=self._seen.dismissed & self._members)
+            self._member_incarnations = frozenset(incarnation_of(member) for member in listed)
+            self.update(members=members, dismissed=self._seen.dismissed & self._member_incarnations)
 
-    def _set(self, incarnation: str, replica: ReplicaSeen | None) -> None:
+    def _set_replica(self, incarnation: str, replica: ReplicaSeen | None) -> None:
         """Replace an aggregator's state, or forget it."""
         others = {key: other for key, other in self._seen.replicas.items() if key != incarnation}
         self.update(replicas=others if replica is None else {**others, incarnation: replica})
@@ -256,11 +272,13 @@ class Observations:
             return
         self._learn_replaced(view.replaced)
         if replica.state.boot_id != view.boot_id:
-            self._set(incarnation, None)  # restarted in place: read its state again
+            self._set_replica(incarnation, None)  # restarted in place: read its state again
             return
         before = replica.round
         is_newer = before is None or (view.round, view.attempt) >= (before.round, before.attempt)
-        self._set(incarnation, ReplicaSeen(state=_committed(replica.state, view), round=view if is_newer else before))
+        self._set_replica(
+            incarnation, ReplicaSeen(state=_committed(replica.state, view), round=view if is_newer else before)
+        )
         if is_newer:
             # Calls about earlier rounds are never repeated.
             self._keep_failures(lambda _, failure: failure.round is None or failure.round >= view.round)
@@ -271,11 +289,11 @@ def _round_of(action: Action) -> int | None:
         return action.sum.round
     if isinstance(action, actions.AskClients):
         return action.task.round if isinstance(action.task, StepTask) else None
-    return action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None
+    return action.round if isinstance(action, (*_ROUND_CALLS, actions.StartTask)) else None
 
 
 def _committed(state: AggregatorState, view: RoundView) -> AggregatorState:
-    """Update a state, which is read once per boot, with a round that was committed since."""
+    """Return an aggregator's state, which is read only once in its run, with a round that it has committed since."""
     record = view.record
     if record is None or (state.committed and state.committed.round >= record.round):
         return state

@@ -3,6 +3,8 @@
 The reconcile loop hands all wanted actions to `Performer.start` in each pass. An action's key identifies it, so one
 that is still running or pausing is not started twice. Its answer or failure goes into the observations, and wakes the
 loop for the next pass.
+
+An announcement tells a federation's hub the state of the job. It is a long poll, so a newer one cancels it.
 """
 
 import asyncio
@@ -44,7 +46,9 @@ MAX_POD_DELAY_SECONDS = 30.0
 """Longest back-off of actions on pods: the API server is shared, and a quota does not change in seconds."""
 NAME_RETRIES = 20
 NAME_DELAY_SECONDS = 0.25
-"""Pause of the first `NAME_RETRIES` for a name of a replaced job: a back-off would nearly double the wait."""
+"""Pause of the first `NAME_RETRIES` while an object of a deleted job still has the name that is needed.
+
+The object goes within seconds, and a back-off would nearly double the wait."""
 HANDOVER_SECONDS = 3.0
 """Pause before a volume that is in use is requested again."""
 RECHECK_SECONDS = 30.0
@@ -52,7 +56,7 @@ RECHECK_SECONDS = 30.0
 ASK_SECONDS = 5.0
 """Interval between requests for the list of clients."""
 URGENT_SECONDS = 0.15
-"""The same interval while members are expected."""
+"""The same interval while clients at sites are about to register."""
 MAX_HUB_DELAY_SECONDS = 1.0
 """Longest back-off of an active job's announcement: its sites may be waiting to hear of the aggregator."""
 ORIGIN_SECONDS = 2.0
@@ -129,21 +133,24 @@ class Performer:
             self.observations.learn(action, answer)
         except CallError as error:
             quick = NAME_RETRIES if isinstance(error, NameInUseError) else 0
-            seconds = self._fail(action, error.code, str(error), quick)
+            pause = self._fail(action, error.code, str(error), quick)
         except Exception as error:
             # A bug or a broken environment; retry and report it instead of stopping the job silently.
             log.exception("action %s failed", key)
-            seconds = self._fail(action, None, f"{type(error).__name__}: {error}")
+            pause = self._fail(action, None, f"{type(error).__name__}: {error}")
         else:
             self._failures.pop(key, None)
-            seconds = _pause_after(action, answer)
-        if seconds:
+            pause = _pause_after(action, answer)
+        if pause:
             self.wake()
-            await asyncio.sleep(seconds)
+            await asyncio.sleep(pause)
         del self._tasks[key]
-        if not seconds and isinstance(action, actions.AskClients) and self._awaits(actions.AskClients, None):
-            self._gathering = self._gathering or asyncio.get_running_loop().call_later(GATHER_SECONDS, self.wake)
-        elif seconds or self._is_news(action, answer):
+        if pause:
+            self.wake()
+        elif isinstance(action, actions.AskClients) and self._is_running(actions.AskClients):
+            if self._gathering is None:
+                self._gathering = asyncio.get_running_loop().call_later(GATHER_SECONDS, self.wake)
+        elif self._is_news(action, answer):
             self.wake()
 
     def _is_news(self, action: Action, answer: Answer) -> bool:
@@ -153,23 +160,28 @@ class Performer:
                 return False
             case actions.CountExamples(request=request), Counts(clients=counts) if request.is_ahead:
                 is_complete = len(request.clients) < MAX_ASKED and counts.keys() >= set(request.clients)
-                return not (is_complete and self._wanted.get(action.key) == action)
+                # Counts for later rounds can wait, unless the host has to be asked for more.
+                is_latest_request = self._wanted.get(action.key) == action
+                return not (is_complete and is_latest_request)
+            # Each stage of a secure sum needs all parties, so only the last answer of a stage is news.
             case actions.AskParty(task=RosterTask()), PartyView(reason=None, is_masked=True):
-                return not self._awaits(actions.AskParty, RoundState.MASKING)
+                return not (self._is_running(actions.AskParty) or self._is_watching(RoundState.MASKING))
             case actions.AskParty(task=RevealTask()), PartyView(reason=None, seed=str()):
-                return not self._awaits(actions.AskParty, None)
+                return not self._is_running(actions.AskParty)
             case actions.SendSeeds(), RoundView(state=RoundState.COMMITTING, storage=None):
-                return not self._awaits(actions.SendSeeds, RoundState.UNMASKING)
+                return not (self._is_running(actions.SendSeeds) or self._is_watching(RoundState.UNMASKING))
             case _:
                 return True
 
-    def _awaits(self, kind: type[Action], phase: RoundState | None) -> bool:
-        """Return whether a wanted call of a kind is running, or the watch of a round in a phase."""
-        running = (action for key, action in self._wanted.items() if key in self._tasks)
-        return any(
-            action.phase == phase if isinstance(action, actions.WatchRound) else isinstance(action, kind)
-            for action in running
-        )
+    def _running(self) -> Iterable[Action]:
+        return (action for key, action in self._wanted.items() if key in self._tasks)
+
+    def _is_running(self, kind: type[Action]) -> bool:
+        return any(isinstance(action, kind) for action in self._running())
+
+    def _is_watching(self, phase: RoundState) -> bool:
+        """Return whether a long poll waits for a round to leave this state."""
+        return any(isinstance(action, actions.WatchRound) and action.phase == phase for action in self._running())
 
     async def _create(self, job: FederatedJob, action: Action) -> Answer:
         """Create a pod when it is its turn, unless the newest decision no longer wants it."""
@@ -185,10 +197,14 @@ class Performer:
         self.observations.fail(action, code=code, message=message, now=self.clock())
         if count <= quick:
             return NAME_DELAY_SECONDS
-        most = MAX_DELAY_SECONDS if isinstance(action, actions.Call | actions.HubCall) else MAX_POD_DELAY_SECONDS
         if isinstance(action, actions.Announce) and action.state is JobState.ACTIVE:
-            most = MAX_HUB_DELAY_SECONDS
-        return backoff_seconds(count - quick, FIRST_DELAY_SECONDS, most) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
+            max_delay = MAX_HUB_DELAY_SECONDS
+        elif isinstance(action, actions.Call | actions.HubCall):
+            max_delay = MAX_DELAY_SECONDS
+        else:
+            max_delay = MAX_POD_DELAY_SECONDS
+        jitter = random.uniform(0.5, 1.0)  # noqa: S311 - no secret
+        return backoff_seconds(count - quick, FIRST_DELAY_SECONDS, max_delay) * jitter
 
 
 def _pause_after(action: Action, answer: Answer) -> float:
@@ -201,7 +217,8 @@ def _pause_after(action: Action, answer: Answer) -> float:
         case actions.ListReplaced():
             return URGENT_SECONDS if action.is_urgent else ASK_SECONDS
         case actions.Announce() if isinstance(answer, JobView) and answer.tag == action.seen:
-            return URGENT_SECONDS  # a hub that is stopping does not wait
+            # The long poll has ended without news. A hub that is stopping ends it at once, so avoid a busy loop.
+            return URGENT_SECONDS
         case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint():
             return SEEN_SECONDS
         case actions.ShareCode() | actions.ShareReport():

@@ -1,5 +1,6 @@
 """Interfaces of the reconcile loop to its surroundings.
 
+The loop drives one FederatedJob, "the resource", and does all its I/O through `JobStore`, `Pods`, `Hub` and `Programs`.
 On a cluster the API server provides pods and status; in ``fedjob run`` processes and a file do.
 """
 
@@ -13,7 +14,7 @@ from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol.wire import Message
 
 Answer = Message | OriginSeen | PodCheck | PodLog | ModelServersSeen | SharedReport | None
-"""Result of an action; ``None`` for pods."""
+"""Result of an action; ``None`` for one that only creates or deletes something."""
 
 
 class StatusConflictError(FedJobError):
@@ -88,12 +89,12 @@ class Pods(Protocol):
         ...
 
     async def check(self, job: FederatedJob) -> PodCheck:
-        """Check whether the pods of a job, complete with layout and images, would be accepted; create none."""
+        """Check in a dry run whether the job's pods would be accepted. Its status must have layout and images."""
         ...
 
 
 class Hub(Protocol):
-    """The hub of a job's federation."""
+    """The hub of a job's federation: the server that the sites connect to, and that collects their approvals."""
 
     code_digest: str | None
     """On one machine: digest of the code that the sites get."""

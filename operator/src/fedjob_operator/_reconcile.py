@@ -7,7 +7,8 @@ The loop never waits for a call, so that one dead client cannot block the others
 answers that it remembers: after a restart all programs are asked again, and every call is idempotent.
 
 Two operators cannot overwrite each other. A status write carries the resource version, and the rejected writer decides
-again. Each operator also raises the job's term when it takes over, and aggregators refuse calls with a lower one.
+again. Each operator also claims the job when it takes over: it raises the term, a counter in the status. Aggregators
+refuse calls with a lower one.
 """
 
 import asyncio
@@ -74,6 +75,7 @@ QUIET_SECONDS = 1800.0
 CLOCK_SECONDS = 0.001
 """Shortest wait; timers are not more precise."""
 KNOWN_VERSIONS = 32
+"""Number of recent resource versions that the loop remembers, to tell its own writes from those of others."""
 STALE = "the API server returned an outdated version"
 """An outdated version is not used: a write based on it would be refused again and again."""
 OnChange = Callable[[FederatedJob, FederatedJobStatus], None]
@@ -133,6 +135,7 @@ class Reconciler:
         self._refused_version: str | None = None
         """Version on which the last refused write was based."""
         self._reported_version: str | None = None
+        """Version in the last call of `changed` that no pass has looked at yet."""
         self._last_write: float | None = None
         self._scope: JobScope | None = None
         self._scope_inputs: object = None
@@ -202,6 +205,7 @@ class Reconciler:
             decision = decide(job, seen, now, platform=self._platform_for(job))
             self._performer.start(job, decision.actions)
 
+            # Most passes return the same object, which saves comparing a large status.
             is_changed = decision.status is not job.status and decision.status != job.status
             held_back = self._held_back(job.status, decision.status) if is_changed else 0.0
             if is_changed and held_back <= 0.0:
@@ -279,7 +283,7 @@ class Reconciler:
                 config = client_config(job, role=PodRole.CLIENT, index=action.pod.index)
                 return await self.programs.perform(replace(action, config=config))
             case actions.OpenRound() if action.round > 0:
-                await self.pods.keep_volumes(job)
+                await self.pods.keep_volumes(job)  # from here on they have trained models, which may outlive the job
                 return await self.programs.perform(action)
             case actions.FindOrigin():
                 return await self.store.find_origin(action)
@@ -294,7 +298,8 @@ class Reconciler:
         return await self.hub.perform(job, action)
 
     def _job_scope(self, job: FederatedJob) -> JobScope | None:
-        """Return what the sites of the job's federation have to approve. It is built once for each version of that."""
+        """Return the settings that the sites of the job's federation have to approve; cached until they change."""
+        # Pins are the values that the spec leaves open, such as the digests of code and initial model.
         pins = pins_of(job, self.hub.code_digest, self.hub.init_digest) if self.hub else pins_of(job)
         inputs = (job.metadata.generation, job.training_uid, job.status.layout, sites_of(job.spec), pins)
         if inputs != self._scope_inputs:
@@ -327,24 +332,29 @@ class Reconciler:
                 await self.hub.forget(previous)
             return None
         version = fresh.metadata.resource_version
-        if previous and version != previous.metadata.resource_version and version in self._versions:
-            raise StoreUnavailableError(STALE)
+        if previous:
+            is_earlier_version = version != previous.metadata.resource_version and version in self._versions
+            if is_earlier_version:
+                raise StoreUnavailableError(STALE)
         if version == self._refused_version:
             await self._pause(STALE)
         self._versions.append(version)
-        if previous and fresh.status.term <= previous.status.term:
-            if not fresh.status.layout and fresh.metadata.generation != previous.metadata.generation:
-                # The answers so far may be about another federation than the corrected spec names.
-                await self._performer.close()
-                self._begin()
-            return fresh
-        if previous:
+        if previous is None:
+            return await self._claim(fresh)
+        is_taken_over = fresh.status.term > previous.status.term
+        if is_taken_over:
             await self._stand_down(fresh.status.term)
             return await self._read()
-        return await self._claim(fresh)
+        is_accepted = bool(fresh.status.layout)
+        is_spec_edited = fresh.metadata.generation != previous.metadata.generation
+        if is_spec_edited and not is_accepted:
+            # The answers so far may be about another federation than the corrected spec names.
+            await self._performer.close()
+            self._begin()
+        return fresh
 
     async def _claim(self, job: FederatedJob) -> FederatedJob:
-        """Write a new term into the status of a job that this loop takes over. A finished job rarely needs one."""
+        """Write a new term into the job's status. A finished job needs one only if the operator's key has changed."""
         key_id = job_key_id(job, self.platform.key_id)
         if is_finished(job.status) and job.status.key_id == key_id:
             return job

@@ -1,8 +1,8 @@
 """The operator's process: create all parts, run them, and stop them in order.
 
-``fedjob-operator`` calls `serve`, which logs in to the cluster, competes for the Lease, watches jobs, and serves probes
-and metrics. The operator's key is a Secret from which the key of each job is derived, and from that the credentials of
-its pods.
+``fedjob-operator`` calls `serve`, which logs in to the cluster, watches jobs, and serves probes and metrics. It also
+competes for the Lease: only the operator that holds this object leads, and drives jobs. The operator's key is a Secret
+from which the key of each job is derived, and from that the credentials of its pods.
 """
 
 import asyncio
@@ -61,7 +61,9 @@ KEY_SECONDS: Final = 30.0
 """Interval at which the leading operator checks that the Secret still contains its key."""
 KEY_RETRY_SECONDS: Final = 2.0
 FLUSH_SECONDS: Final = 0.5
+"""Time for the last Events to be written when the operator stops."""
 CONNECTIONS: Final = 500
+"""Most connections to pods at one time."""
 
 
 def job_settings(_type: type, tokens: Sequence[Token]) -> JobSettings:
@@ -131,11 +133,16 @@ async def serve(settings: OperatorSettings) -> None:
         OSError: A port cannot be listened on.
     """
     login = await log_in(settings.kubeconfig, settings.context)
-    # Separate clients: whatever blocks the first one, the Lease is renewed.
-    api, own_api, lease_api = (KubeClient(login, at_once=at_once) for at_once in (20, 2, 2))
-    supervisor = Supervisor(drive=lambda job: JobDriver(job, shared))  # set before the watches start
+    # Separate clients, so that the Lease is renewed however many requests of jobs are waiting.
+    api = KubeClient(login, at_once=20)
+    own_api = KubeClient(login, at_once=2)  # for Events and the operator's key
+    lease_api = KubeClient(login, at_once=2)
+    # The two lambdas use `shared`, `hubs` and `key`, which are set below, before the watches start.
+    supervisor = Supervisor(drive=lambda job: JobDriver(job, shared))
     federations = Federations(
-        keep=lambda each: HubKeeper(key=each, hubs=hubs, settings=settings.jobs, key_id=key_id(key), clock=utc_now)
+        keep=lambda federation: HubKeeper(
+            key=federation, hubs=hubs, settings=settings.jobs, key_id=key_id(key), clock=utc_now
+        )
     )
     metrics = OperatorMetrics(
         pods=supervisor.pods,
@@ -155,17 +162,18 @@ async def serve(settings: OperatorSettings) -> None:
     )
 
     async def same_login() -> Login:
-        return login  # a new one would follow the current context to another cluster
+        return login  # a new login would read the kubeconfig again, which may name another cluster by then
 
     watches = Watches(same_login, supervisor, namespaces=settings.namespaces, federations=federations)
     heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
 
+    # The stack calls its callbacks in reverse order when the operator stops.
     async with AsyncExitStack() as stack:
         ready = partial(_readiness, watches, lease)
         health = HealthServer(settings.host, settings.health_port, alive=heart.verdict, ready=ready)
         stack.callback(health.close)
-        scraped = stack.enter_context(serve_metrics(metrics.registry, settings.host, settings.metrics_port))
-        stack.callback(scraped.shutdown)
+        metrics_server = stack.enter_context(serve_metrics(metrics.registry, settings.host, settings.metrics_port))
+        stack.callback(metrics_server.shutdown)
         _ = await stack.enter_async_context(background(heart.run(), "heart"))
         log.info("health on port %d of %s", health.server_port, health.server_name)
         for client in (api, own_api, lease_api):
@@ -192,12 +200,12 @@ async def serve(settings: OperatorSettings) -> None:
         watches.start()
         stack.push_async_callback(asyncio.to_thread, watches.stop)
         stack.push_async_callback(lease.release)
-        stack.push_async_callback(_lead, supervisor, federations, False)
+        stack.push_async_callback(_lead, supervisor, federations, leads=False)
         keeping = await stack.enter_async_context(background(lease.run(), "lease"))
         guarding = await stack.enter_async_context(background(_guard_key(own_api, settings, supervisor, key), "key"))
         stack.callback(log.info, "stopping")
         ended, _ = await asyncio.wait({keeping, guarding}, return_when=asyncio.FIRST_COMPLETED)
-        ended.pop().result()
+        ended.pop().result()  # raises the error of the task that has ended, if it had one
 
 
 def _readiness(watches: Watches, lease: LeaseKeeper) -> ProbeResult:
@@ -211,8 +219,11 @@ def _readiness(watches: Watches, lease: LeaseKeeper) -> ProbeResult:
 
 async def _lead(supervisor: Supervisor, federations: Federations, leads: bool) -> None:  # noqa: FBT001 - a callback
     """Start or stop driving jobs; exit if that fails, since another operator is about to drive them."""
-    if left := await federations.lead(leads, END_SECONDS) or await supervisor.lead(leads):
-        log.critical("exiting, tasks did not stop within %g s: %s", END_SECONDS, ", ".join(left[:10]))
+    stuck_tasks = await federations.lead(leads, END_SECONDS)
+    if not stuck_tasks:
+        stuck_tasks = await supervisor.lead(leads)
+    if stuck_tasks:
+        log.critical("exiting, tasks did not stop within %g s: %s", END_SECONDS, ", ".join(stuck_tasks[:10]))
         os._exit(os.EX_SOFTWARE)
 
 
@@ -266,7 +277,7 @@ def key_id(key: bytes) -> str:
 
 
 async def operator_key(api: KubeClient, namespace: str, name: str, new: bytes) -> bytes:
-    """Return the operator's key from its Secret, the only one that it reads; if there is none, create it with `new`.
+    """Return the operator's key from its Secret. If that does not exist, create it with the key ``new``.
 
     Raises:
         KeyUnusableError: The Secret exists and contains no valid key.
@@ -296,8 +307,9 @@ def _secret(name: str, key: bytes) -> Document:
 
 
 def _key(secret: Document, where: str) -> bytes:
+    encoded = text(as_object(secret.get("data")).get(_KEY_ENTRY))
     try:
-        key = base64.b64decode(text(as_object(secret.get("data")).get(_KEY_ENTRY)), validate=True)
+        key = base64.b64decode(encoded, validate=True)
     except binascii.Error:
         key = b""
     if len(key) < KEY_BYTES:

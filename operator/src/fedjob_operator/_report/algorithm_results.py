@@ -12,7 +12,7 @@ MAX_PRINTED_ROWS: Final = 40
 
 
 def cell_text(cell: float | str | None) -> str:
-    """Format a cell. A sum arrives as a float, so a whole number keeps all its digits."""
+    """Format a cell to six digits. A count arrives as a float, so 1234567.0 keeps all its digits."""
     if cell is None:
         return "\N{EN DASH}"
     if not isinstance(cell, float):
@@ -23,7 +23,7 @@ def cell_text(cell: float | str | None) -> str:
 
 
 def result_lines(results: Sequence[Result]) -> Iterator[str]:
-    """Yield the results as text; of a curve, only the ends of its lines."""
+    """Yield the results as lines of text. A curve is described by its first and last points."""
     for result in results:
         if isinstance(result, Table):
             rows = [[cell_text(cell) for cell in row] for row in result.rows]

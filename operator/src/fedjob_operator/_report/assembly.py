@@ -30,13 +30,15 @@ def report_of(results: JobResults) -> Report:
     is_binary = workload.is_binary(results)
     final = results.final
     min_count = min_cell(results.survey.sites)
+    # Jobs on the data set csv have notes and warnings in the status. Others have them in the survey of the sites' data.
     file_findings = results.job.status.columns or results.survey
 
-    overall, sums = overall_figures(results)
+    overall, sums = overall_figures(results)  # the sums are the totals behind the metrics
     metrics = Metrics(
         measured_on=results.measured_on,
         overall=overall,
         sites=_metrics_by_site(results, is_binary=is_binary),
+        # The interval assumes independent rows, so there is none if patients have several.
         auc_interval=None if results.has_dependent_rows else auc_interval(overall.get("auc"), sums),
     )
     roc, calibration = curves(sums, min_count)
@@ -49,7 +51,7 @@ def report_of(results: JobResults) -> Report:
 
     common = Report(
         job=results.job.metadata.name,
-        title="",
+        title="",  # the workload fills in title and methods
         finished_at=final.committed_at,
         round=final.round,
         digest=final.digest,
@@ -93,14 +95,15 @@ def _coefficients(results: JobResults) -> tuple[Coefficient, ...]:
 
 
 def _descriptive_tables(results: JobResults) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
-    """Return the counts of rows and Table 1, as far as the sites have sent them."""
+    """Return the counts of rows and Table 1, which describes each column, as far as the sites have sent them."""
     survey = results.survey
     if survey.basis is Basis.MANIFEST:  # differential privacy allows no exact figure
         return (), ()
     rows = row_counts(survey.sites, results.final.evaluation_examples)
-    table1 = table_one(survey.sites, is_evaluated=results.is_apparent)
-    if survey.basis is not None:
-        rows, table1 = only_totals(rows, table1, survey.sites[0].summary)
-    if results.has_examples:
+    is_evaluated_on_training_rows = results.is_apparent
+    table1 = table_one(survey.sites, is_evaluated=is_evaluated_on_training_rows)
+    if survey.basis is not None:  # with secure aggregation, the survey's only entry is the sum of all sites
+        rows, table1 = only_totals(rows, table1, totals=survey.sites[0].summary)
+    if results.has_examples:  # images or texts
         return example_tables(results, rows, table1)
     return rows, table1

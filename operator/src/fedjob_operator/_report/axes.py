@@ -62,8 +62,9 @@ def scale_of(curve: Curve, coordinate: int) -> Scale:
     span = high - low
     if span == 0:
         span = abs(high) or 1.0
-    # Labels have six digits, which have to tell the ticks apart.
-    step = _round_step(max(span / 6, abs(high) * 1e-5, 1 / _LARGEST))
+    smallest_legible_step = abs(high) * 1e-5  # labels have six digits, which have to tell the ticks apart
+    step = _round_step(max(span / 6, smallest_legible_step, 1 / _LARGEST))
+    # The tolerance keeps a rounding error from adding a tick at either end.
     first = math.floor(low / step + 1e-9)
     last = math.ceil(high / step - 1e-9)
     if first == last:
@@ -74,27 +75,34 @@ def scale_of(curve: Curve, coordinate: int) -> Scale:
 
 def round_scale(curve: Curve) -> Scale:
     """Return the horizontal scale of a curve by round, which has only whole numbers."""
-    ticks = scale_of(curve, 0).ticks
+    ticks = scale_of(curve, coordinate=0).ticks
     return Scale(tuple(round(tick) for tick in ticks if abs(tick - round(tick)) < 1e-6))
 
 
 def axis_for(coefficients: Sequence[Coefficient], *, is_ratio: bool) -> Axis:
     """Return an axis with round ends that has the intervals and "no effect"."""
-    values = [0.0]
+    values = [0.0]  # no effect
     for coefficient in coefficients:
-        if coefficient.column:
+        is_intercept = not coefficient.column
+        if not is_intercept:
             values += filter(None, (coefficient.low, coefficient.estimate, coefficient.high))
     low = min(values)
     high = max(values)
     if is_ratio:
         return _ratio_axis(low, high)
     step = _round_step((high - low) / 4 or 1.0)
-    multiples = range(math.floor(low / step), math.floor(high / step) + 2)
+    first = math.floor(low / step)
+    last = math.floor(high / step) + 1
+    multiples = range(first, last + 1)
     return Axis({multiple * step: f"{multiple * step:g}" for multiple in multiples})
 
 
 def _ratio_axis(low: float, high: float) -> Axis:
-    """Take the narrowest set of ticks that reaches both logarithms, and cut it at the first tick beyond each."""
+    """Return a logarithmic axis for ratios whose logarithms lie from ``low`` to ``high``.
+
+    It has the narrowest set of ticks that reaches both, cut at the first tick beyond each. Ratios from 0.8 to 3 get
+    the ticks 0.5, 1, 2 and 4.
+    """
     reach = min(max(-low, high), _WIDEST_LOG_RATIO)
     ratios = next(ticks for ticks in _RATIO_TICKS if math.log(ticks[-1]) >= reach)
     labels = {math.log(ratio): f"{ratio:g}" for ratio in ratios}

@@ -3,6 +3,10 @@
 The figures come from the survey, the summary of its training rows that each site sends before round 1. Counts below
 ``min_count`` are hidden. Totals are true, so further cells are hidden as a *cover* for the small ones. A site may also
 have withheld a count; the totals of that column are then *partial*, and add only the cells that are shown.
+
+A *level* is one value of a column with categories, or with yes and no; its *key* is its normalised spelling. A site's
+summary ``has_rare`` or ``is_masked`` if it withholds figures of few rows, and ``counted`` is the number of values in
+its mean. A `BySite` has the summaries of one column by the name of the site.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -24,7 +28,7 @@ def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> t
 
     Args:
         sites: The sites of a survey without errors.
-        is_evaluated: The metrics are of the same rows, so they reveal the total of each class.
+        is_evaluated: The model was evaluated on these training rows, so its metrics reveal the total of each class.
     """
     if not sites:
         return ()
@@ -120,11 +124,13 @@ def _sent_counts(summary: ColumnSummary, keys: Sequence[str], size: int) -> list
     """Return one site's rows by value, then its missing values; ``None`` for a count that it may have withheld."""
     sent = {level.key: level.rows for level in summary.levels if level.key in keys}
     has_withheld = summary.has_rare or summary.is_masked
-    if not has_withheld and sum(sent.values()) + summary.missing == size:
+    covers_all_rows = sum(sent.values()) + summary.missing == size
+    if covers_all_rows and not has_withheld:
         return [*(sent.get(key, 0) for key in keys), summary.missing]
     counts = [sent.get(key) for key in keys]
     # If all lines were shown, the site's size less their sum would be the withheld rows.
-    counts.append(summary.missing if None in counts else None)
+    has_hidden_line = None in counts
+    counts.append(summary.missing if has_hidden_line else None)
     return counts
 
 
@@ -137,7 +143,7 @@ def _rows_with_true_totals(names: Sequence[str], counts: Mapping[str, Sequence[i
     for line, (name, total) in enumerate(zip(names, totals, strict=True)):
         cells = {}
         for index, site in enumerate(counts):
-            is_hidden = (index, line) in hidden and total != 0
+            is_hidden = (index, line) in hidden and total != 0  # a total of 0 tells each cell anyway
             cells[site] = Cell() if is_hidden else _count_cell(table[index][line], sizes[index])
         yield Row(name=name, sites=cells, overall=_count_cell(total, sum(sizes)))
 
@@ -168,24 +174,26 @@ def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row
     """
     sent = {site: summary for site, summary in column.items() if summary.counted and not summary.is_masked}
     sensitive = set()
-    covers = {}
+    possible_covers = {}
     for site, summary in sent.items():
         if summary.counted < min_count or _has_small_level(summary, min_count):
             sensitive.add(site)
         elif _varies(summary):
-            covers[site] = summary.counted
+            possible_covers[site] = summary.counted
 
     hidden = {*hidden_sites, *sensitive}
-    if covers.keys().isdisjoint(hidden_sites):
-        hidden |= with_cover(sensitive, covers)
+    has_cover = any(site in possible_covers for site in hidden_sites)
+    if not has_cover:
+        hidden |= with_cover(sensitive, possible_covers)
 
     rows_of_tiny_sites = sum(summary.counted for summary in sent.values() if summary.counted < min_count)
-    if covers or rows_of_tiny_sites >= min_count:
+    if possible_covers or rows_of_tiny_sites >= min_count:
         included = sent
     else:
         included = {site: summary for site, summary in sent.items() if site not in sensitive}
 
-    decimals = decimals_for_spread(*spread(included.values()))
+    mean, deviation = spread(included.values())
+    decimals = decimals_for_spread(mean, deviation)
     cells = dict.fromkeys(column, Cell())
     for site, summary in included.items():
         if site not in hidden:

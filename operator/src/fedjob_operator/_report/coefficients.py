@@ -26,8 +26,11 @@ def coefficients(
     references = {feature.key: feature.levels[0] for feature in preparation.features if feature.levels}
     estimates = _fitted(preparation, fit) if fit else _trained(preparation, tensors)
 
+    def position(estimate: Estimate | Inestimable) -> int:
+        return order.get(estimate.column, len(order))
+
     named = []
-    for estimate in sorted(estimates, key=lambda estimate: order.get(estimate.column, len(order))):
+    for estimate in sorted(estimates, key=position):
         figures = _figures(estimate, fit)
         if estimate.column is None:
             named.append(Coefficient(term=INTERCEPT, **figures))
@@ -35,11 +38,11 @@ def coefficients(
         column = columns.get(estimate.column, {})
         name = name_of(column) if column else estimate.column
         term = name
-        if estimate.level is not None:
+        if estimate.level is not None:  # the indicator of one category
             level = spelling(column, estimate.level)
             term = f"{name}={level}"
             contrast = f"{level} vs {spelling(column, references[estimate.column])}"
-        elif has_levels(column):
+        elif has_levels(column):  # a column of yes and no
             contrast = f"{spelling(column, YES)} vs {spelling(column, NO)}"
         else:
             contrast = "per unit"
@@ -65,9 +68,12 @@ def wald_figures(estimate: float, error: float, degrees: int | None) -> dict[str
 def _figures(estimate: Estimate | Inestimable, fit: Fit | None) -> dict[str, Any]:
     if isinstance(estimate, Inestimable):
         return {"reason": estimate.reason}
-    if fit is None or (fit.degrees_of_freedom is not None and fit.degrees_of_freedom < 1):
+    if fit is None:
         return {"estimate": estimate.estimate}
-    return wald_figures(estimate.estimate, estimate.standard_error, fit.degrees_of_freedom)
+    degrees = fit.degrees_of_freedom  # None if intervals use the normal distribution
+    if degrees is not None and degrees < 1:  # no rows are left to estimate the variance
+        return {"estimate": estimate.estimate}
+    return wald_figures(estimate.estimate, estimate.standard_error, degrees)
 
 
 def _term_keys(preparation: Preparation) -> list[tuple[str | None, str | None]]:
@@ -77,7 +83,7 @@ def _term_keys(preparation: Preparation) -> list[tuple[str | None, str | None]]:
 
 
 def _fitted(preparation: Preparation, fit: Fit) -> list[Estimate | Inestimable]:
-    """Return the estimates of a fit, with the terms that have none at their places."""
+    """Return the estimates of a fit and the terms that it could not estimate, in the order of the model's inputs."""
     if not fit.inestimable:
         return list(fit.estimates)
     terms: list[Estimate | Inestimable] = [*fit.estimates, *fit.inestimable]
@@ -89,6 +95,7 @@ def _trained(preparation: Preparation, tensors: Mapping[str, Any]) -> list[Estim
     """Convert the weights ``w`` and the bias ``b`` of standardised inputs to the units of the files."""
     intercept = tensors["b"].item() if "b" in tensors else None
     values = preparation.in_units(tensors["w"].ravel().tolist(), intercept)
+    # A model without a bias has one value less, so `zip` drops the intercept's key.
     return [
         Estimate(column=column, level=level, estimate=value, standard_error=0)
         for (column, level), value in zip(_term_keys(preparation), values, strict=False)

@@ -2,6 +2,7 @@
 
 Programs identify a column or a value by its key, which ignores case and spacing. A reader wants the spelling of the
 files, which is in each site's summary of the column. A `BySite` holds these summaries by the name of the site.
+A summary's ``levels`` are its values with their counts of rows. A column of numbers has them only for yes and no.
 """
 
 from collections.abc import Sequence
@@ -40,8 +41,8 @@ def spelling(column: BySite, key: str) -> str:
     for summary in column.values():
         for level in summary.levels:
             if level.key == key:
-                has_idle_decimals = key.isdigit() and level.name.rstrip("0") in (f"{key}.", f"{key},")
-                return key if has_idle_decimals else level.name
+                has_zero_decimals = key.isdigit() and level.name.rstrip("0") in (f"{key}.", f"{key},")
+                return key if has_zero_decimals else level.name
     return key
 
 

@@ -23,17 +23,19 @@ def measure_lines(
 
 
 def field_lines(part: Answer, section: str, name: str, level: str = "", site: str = "") -> Iterator[Line]:
-    """Yield a line for each field that has a single number or text, except the field that names the part."""
+    """Yield a line for each field of a pydantic model that has one number or text, except fields that only name it."""
     fields = part.model_dump(by_alias=True, exclude={"term", "name", "group", "column"})
     measures = {measure: value for measure, value in fields.items() if isinstance(value, str | int | float)}
     return measure_lines(measures, section, name, level, site)
 
 
 def cell_lines(cells: Mapping[str, Answer], overall: Answer, section: str, name: str, level: str) -> Iterator[Line]:
-    """Yield the figures in one line of a table. A hidden cell gets the measure ``isHidden``."""
+    """Yield the figures in one row of a table: its cells by site, then the overall one, which has no site."""
     for site, cell in (*cells.items(), ("", overall)):
         measures = cell.model_dump(by_alias=True, exclude_defaults=True)
-        yield from measure_lines(measures or {"isHidden": True}, section, name, level, site)
+        if not measures:
+            measures = {"isHidden": True}
+        yield from measure_lines(measures, section, name, level, site)
 
 
 def text_line(text: str, section: str, name: str) -> Line:

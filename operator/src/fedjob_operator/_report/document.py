@@ -3,6 +3,10 @@
 Read `Report`, at the end, first. Fields with ``exclude`` serve only the web page. The JSON goes to users and to sites,
 and pickles of `fedjob.Report` name these classes, so the released ones stay here, also those that only one workload
 fills. A workload declares a new field in its own subclass of `Report`.
+
+Table 1 describes each column of the data, as in a medical paper. A study is a job that fits a formula. Its ``by`` names
+the variable whose groups, the arms, are compared, and a ``crude`` coefficient is not adjusted for the other variables.
+In a local baseline, each site also trains a model ``alone``. `Answer` is the pydantic base class of all these parts.
 """
 
 import re
@@ -397,6 +401,8 @@ class Report(Answer):
         title = (self.titles or {}).get(column)
         if not title:
             return column
-        if re.search(rf"(?<![\w/]){re.escape(column)}(?![\w/])", title, re.IGNORECASE):
+        name_as_word = rf"(?<![\w/]){re.escape(column)}(?![\w/])"  # but not within a unit, as the m of kg/m
+        if re.search(name_as_word, title, re.IGNORECASE):
             return title
-        return f"{column}: {title}" if "(" in title else f"{column} ({title})"
+        has_brackets = "(" in title
+        return f"{column}: {title}" if has_brackets else f"{column} ({title})"

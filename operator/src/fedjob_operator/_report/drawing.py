@@ -27,14 +27,15 @@ def macros(report: Report, template: Template | None = None) -> Any:
 
 
 def forest_plot(report: Report, heading: str, lines: Sequence[tuple[str, Coefficient]], means: int = 0) -> str:
-    """Draw labelled estimates with their intervals. The last ``means`` lines are drawn as diamonds."""
+    """Draw labelled estimates with their intervals. The last ``means`` lines are pooled ones, drawn as diamonds."""
     axis = axis_for([coefficient for _, coefficient in lines], is_ratio=bool(report.ratio))
     return str(macros(report).forest(heading, lines, axis, means))
 
 
 def round_chart(report: Report, curve: Curve, named_lines: int | None = None) -> str:
-    """Draw a line chart by round. Its key has only the first ``named_lines``, or by default all."""
-    return str(macros(report).curve(curve, round_scale(curve), scale_of(curve, 1), named=named_lines))
+    """Draw a line chart by round. Its legend has only the first ``named_lines``, or by default all."""
+    y_scale = scale_of(curve, coordinate=1)
+    return str(macros(report).curve(curve, round_scale(curve), y_scale, named=named_lines))
 
 
 def forest_figures(report: Report, terms: Sequence[Coefficient]) -> Iterator[Figure]:
@@ -72,7 +73,8 @@ def local_baseline_figures(report: Report) -> Iterator[Figure]:
                 "Alone": [(entry.round, entry.alone) for entry in site.history],
             }
             curve = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines=lines)
-            yield f"alone-rounds-{number}", draw.alone_rounds(curve, round_scale(curve), scale_of(curve, 1))
+            y_scale = scale_of(curve, coordinate=1)
+            yield f"alone-rounds-{number}", draw.alone_rounds(curve, round_scale(curve), y_scale)
         if site.roc:
             yield f"alone-roc-{number}", draw.alone_roc(site.roc)
 
@@ -81,4 +83,6 @@ def algorithm_figures(report: Report) -> Iterator[Figure]:
     """Yield the curves that the job's algorithm has reported."""
     for number, result in enumerate(report.results or (), 1):
         if isinstance(result, Curve):
-            yield f"result-{number}", macros(report).curve(result, scale_of(result, 0), scale_of(result, 1))
+            x_scale = scale_of(result, coordinate=0)
+            y_scale = scale_of(result, coordinate=1)
+            yield f"result-{number}", macros(report).curve(result, x_scale, y_scale)

@@ -16,7 +16,13 @@ from fedjob_operator._report.suppression import min_cell
 def example_tables(
     results: JobResults, rows: tuple[Row, ...], table1: tuple[Variable, ...]
 ) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
-    """Keep the numbers of examples of ``rows``, and the classes of ``table1`` if there are any."""
+    """Return the two tables of a report as they apply to images or texts.
+
+    Args:
+        results: The job.
+        rows: The numbers of examples that were used, held out and left out, in this order.
+        table1: The description of each column, with the outcome last. Only that is kept, if it has classes.
+    """
     if not rows:
         return (), ()
     training, held_out, left_out, *_ = rows
@@ -38,7 +44,7 @@ def _renamed(row: Row, name: str) -> Row:
 
 def history(results: JobResults, names: Collection[str]) -> tuple[RoundMetrics, ...]:
     """Return the overall metrics by round; ``names`` are those that the report shows for the final model."""
-    min_count = min_cell(results.survey.sites)
+    min_count = min_cell(results.survey.sites)  # metrics of fewer examples are hidden
     rounds = []
     for record in results.records:
         metrics = round_metrics(record, names, min_count)

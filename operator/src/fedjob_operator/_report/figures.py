@@ -13,5 +13,6 @@ _NOT_XML: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 def figures(report: Report) -> dict[str, str]:
     """Return each figure by its name: first those that the job's workload chooses, then those that any job can have."""
-    drawn = [*author_of(report).figures(report), *local_baseline_figures(report), *algorithm_figures(report)]
-    return {name: _NOT_XML.sub("\ufffd", str(svg)).lstrip() for name, svg in drawn}
+    workload = author_of(report)
+    drawn = [*workload.figures(report), *local_baseline_figures(report), *algorithm_figures(report)]
+    return {name: _NOT_XML.sub("\N{REPLACEMENT CHARACTER}", str(svg)).lstrip() for name, svg in drawn}

@@ -1,8 +1,11 @@
-"""The input of a report: a complete job with the records of its rounds and its final model. Its counts are true.
+"""The input of a report: a complete job with the records of its rounds and its final model. No count is hidden yet.
 
 The record of round 0 has the *survey*, the summary of its data that each site sent before training. A survey has a
 ``basis`` only under privacy. With secure aggregation it is `Basis.TOTALS`, and one entry stands for all sites. With
 differential privacy it is `Basis.MANIFEST`, and the sites have sent only their numbers of rows.
+
+A record's ``sums`` are the totals behind its metrics, such as the positive rows (``yes``). Its ``fit`` has the
+estimates of a regression with their standard errors.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,16 +32,22 @@ from fedjob_protocol.declaration import ModelTraits
 def named_survey(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
     """Return a survey with the names of its columns. With differential privacy, only the manifest has them."""
     declared = job.spec.privacy.columns if job.spec.privacy else None
-    if survey.basis is not Basis.MANIFEST or not declared or survey.sites[0].summary.columns:
+    if survey.basis is not Basis.MANIFEST or not declared:
         return survey
     first, *others = survey.sites
+    if first.summary.columns:  # it has the names already
+        return survey
     summary = first.summary.model_copy(update={"columns": tuple(map(_empty_summary, declared))})
     named_site = first.model_copy(update={"summary": summary})
     return survey.model_copy(update={"sites": (named_site, *others)})
 
 
 def _empty_summary(column: DeclaredColumn) -> ColumnSummary:
-    """Return a summary with names only. Keys are guessed; where a guess is wrong, the report shows the model's key."""
+    """Return a summary with names only.
+
+    The model knows columns and categories by keys, which the sites derive from the names. Here they are guessed as the
+    names in lower case. Where that is wrong, the report shows the model's key in place of the name.
+    """
     name = _single_spaced(column.name)
     categories = map(_single_spaced, column.categories or ())
     levels = tuple(Level.model_construct(key=category.lower(), name=category, rows=0) for category in categories)
@@ -69,8 +78,9 @@ class JobResults:
         """Return the facts; ``model`` is the file of the `resulting_model`, if the job has tables."""
         if model is None:
             preparation = None
-            if examples_kind(job) and records[0].survey:  # their preparation is only the classes, which the survey has
-                _, preparation = pool(records[0].survey.sites, None)
+            survey = records[0].survey if examples_kind(job) else None
+            if survey:  # the preparation of images or texts is only their classes, which follow from the survey
+                _, preparation = pool(survey.sites, model=None)
             return cls(job=job, records=records, preparation=preparation, tensors={})
         tensors, metadata = decode(model)
         final = resulting_model(job)
@@ -113,7 +123,8 @@ class JobResults:
     @property
     def trained_examples(self) -> dict[int, int]:
         """The latest number of examples of each client whose update has counted in some round."""
-        return {update.client: update.examples for record in self.records[1:] for update in record.contributors}
+        training_rounds = self.records[1:]
+        return {update.client: update.examples for record in training_rounds for update in record.contributors}
 
     @property
     def evaluated_clients(self) -> set[int]:
@@ -162,7 +173,8 @@ class JobResults:
         The user's algorithm may keep anything in the model's tensors, so only the estimates of its fit count.
         """
         spec = self.job.spec
-        if not self.model.is_regression or self.preparation is None or spec.model.exclude:
+        has_personal_layers = bool(spec.model.exclude)
+        if not self.model.is_regression or self.preparation is None or has_personal_layers:
             return None
         has_custom_algorithm = spec.strategy.name not in STRATEGIES and traits(spec).has_site_code
         if has_custom_algorithm and self.final.fit is None:
@@ -176,9 +188,11 @@ class JobResults:
 
     @property
     def is_apparent(self) -> bool:
-        """True if the model was evaluated on rows that it was trained on."""
+        """True if the model was evaluated on rows that it was trained on, which statisticians call apparent."""
         sums = self.final.sums or {}  # a robust strategy has none
-        return bool(sums.get("trained")) or 0 in self._held_out
+        if sums.get("trained"):  # the evaluation has counted training rows
+            return True
+        return any(rows == 0 for rows in self._held_out)
 
     @property
     def is_combined(self) -> bool:
@@ -199,7 +213,8 @@ class JobResults:
             rows = f"training {self.unit}"
         if self.job.spec.evaluation.data is None or not needs_evaluator(self.job):
             return rows
-        if self._held_out and not self.is_private:
+        shows_site_metrics = bool(self._held_out) and not self.is_private
+        if shows_site_metrics:
             return f"evaluator's data (overall) and the sites' {rows}"
         return "evaluator's data"
 

@@ -37,7 +37,8 @@ def local_baseline(results: JobResults, shown_metrics: Mapping[str, Mapping[str,
         return None
     if is_secure(results.job.spec):
         return LocalBaseline(summary=AT_THE_SITES, sites=(), classes=(), caveats=(_NOT_SENT,))
-    counted_rounds = Counter(update.client for record in results.records[1:] for update in record.contributors)
+    training_rounds = results.records[1:]
+    counted_rounds = Counter(update.client for record in training_rounds for update in record.contributors)
     lost_state = {client for record in results.records for client in record.lost_state or ()}
     baselines = {evaluation.client: evaluation.baseline for evaluation in results.final.client_evaluations}
 
@@ -46,7 +47,7 @@ def local_baseline(results: JobResults, shown_metrics: Mapping[str, Mapping[str,
         baseline = baselines.get(client)
         if baseline is None:
             baseline = Baseline(problem="it has sent no evaluation of the final model")
-        elif baseline.metrics and client in lost_state:
+        elif baseline.metrics and client in lost_state:  # its own model was lost on the way, so it has trained less
             baseline = Baseline(problem=LOST)
         name = results.name_of(client)
         site = _site(results, name, client, baseline, is_hidden=not shown_metrics.get(name))
@@ -66,12 +67,12 @@ def local_baseline(results: JobResults, shown_metrics: Mapping[str, Mapping[str,
 def _site(results: JobResults, name: str, client: int, baseline: Baseline, *, is_hidden: bool) -> SiteBaseline:
     finding, metric = judged(results.job, baseline)
     site = SiteBaseline(site=name, verdict=finding.value, metric=metric, problem=baseline.problem)
-    if metric is None:
+    if metric is None:  # the models could not be compared
         return site
     if is_hidden:
         return site.model_copy(update={"is_hidden": True})
 
-    min_count = min_cell(results.survey.sites)
+    min_count = min_cell(results.survey.sites)  # the report's limit; each figure has the site's own as `min_cell`
     figures: dict[str, object] = {"metrics": {key: _rounded_figure(value) for key, value in baseline.metrics.items()}}
     if baseline.confusion:
         figures["confusion"] = _coarsened(baseline.confusion, min_count)
@@ -97,7 +98,7 @@ def _coarsened(matrices: Confusions, min_count: int) -> Confusions:
     """Apply the report's limit to a site's confusion matrices, if the site has used a lower one."""
     if matrices.min_cell >= min_count:
         return matrices
-    # The site has rounded to multiples of its limit, so a count may stand for a smaller one.
+    # The site has rounded to multiples of its limit, so the true count may be lower by half of that limit.
     lowest_safe = min_count + matrices.min_cell // 2
 
     def safe(row: Sequence[int | None]) -> list[int | None]:
@@ -111,11 +112,13 @@ def _coarsened(matrices: Confusions, min_count: int) -> Confusions:
 
 
 def _history(results: JobResults, client: int, metric: str) -> tuple[AloneRound, ...]:
-    if not traits(results.job.spec).trains:  # the steps of Newton are no training
+    """Return one client's metric of both models, round by round."""
+    if not traits(results.job.spec).trains:  # the steps of Newton's method make no learning curve
         return ()
     rounds = []
     for record in results.records:
-        for evaluation in record.client_evaluations[: client + 1]:  # they are sorted by client
+        # They are sorted by client, so this client's is among the first client + 1.
+        for evaluation in record.client_evaluations[: client + 1]:
             if evaluation.client != client or evaluation.baseline is None:
                 continue
             if both := evaluation.baseline.metrics.get(metric):

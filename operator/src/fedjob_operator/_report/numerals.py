@@ -18,16 +18,17 @@ METRIC_TITLES: Final = {
 
 
 def number_text(value: float, decimals: int) -> str:
-    """Format a number; one that these decimals would lose gets two digits."""
+    """Format a number. One that is too small for these decimals, or is 1e9 or more, gets two significant digits."""
     is_plain = value == 0 or 10.0**-decimals <= abs(value) < 1e9
     text = f"{value:,.{decimals}f}" if is_plain else f"{value:.2g}"
     return text.replace("-", "\N{MINUS SIGN}").replace("inf", "∞")
 
 
 def short_text(value: float, decimals: int | None = None) -> str:
-    """Format a number without closing zeros; by default to four digits."""
+    """Format a number without trailing zeros; by default to four significant digits."""
     if decimals is None:
-        decimals = max(0, 3 - math.floor(math.log10(abs(value) or 1)))
+        exponent = math.floor(math.log10(abs(value))) if value else 0
+        decimals = max(0, 3 - exponent)
     text = number_text(value, decimals)
     if "." in text and "e" not in text:
         return text.rstrip("0").rstrip(".")
@@ -44,7 +45,9 @@ def decimals_for_spread(mean: float, deviation: float) -> int:
 
     A deviation of 12 gives one decimal. More digits would reveal the mean's denominator, which may be a hidden count.
     """
-    width = deviation or abs(mean) or 1
+    width = deviation
+    if not width:  # all values are equal
+        width = abs(mean) or 1
     return max(0, 1 - math.floor(math.log10(width / 3)))
 
 
@@ -68,7 +71,7 @@ def effect_text(coefficient: Coefficient, ratio: str | None) -> str:
     def scaled(value: float) -> float:
         if not ratio:
             return value
-        return math.exp(value) if value < 700 else math.inf
+        return math.exp(value) if value < 700 else math.inf  # exp overflows near 710
 
     estimate = scaled(coefficient.estimate)
     if coefficient.low is None or coefficient.high is None:

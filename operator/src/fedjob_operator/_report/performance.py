@@ -30,7 +30,8 @@ def overall_figures(results: JobResults) -> tuple[dict[str, float], Mapping[str,
     sites = results.survey.sites
     sums = final.sums or {}
     metrics = overall_metrics(final.metrics or {}, final.evaluation_examples, sums, min_cell(sites))
-    if sites and results.is_apparent and _would_reveal_table_one(sites, final.evaluation_examples or 0):
+    is_on_training_rows = bool(sites) and results.is_apparent
+    if is_on_training_rows and _would_reveal_table_one(sites, evaluated=final.evaluation_examples or 0):
         harmless = {name: rounded(value) for name, value in metrics.items() if name in _HARMLESS_METRICS}
         return harmless, {}
     return metrics, sums
@@ -39,9 +40,10 @@ def overall_figures(results: JobResults) -> tuple[dict[str, float], Mapping[str,
 def _would_reveal_table_one(sites: Sequence[SurveyedSite], evaluated: int) -> bool:
     """Return whether the classes of ``evaluated`` training rows give a count that Table 1 hides."""
     classes = outcome_of(sites, is_evaluated=True).levels
-    if any(row.overall.count is None for row in classes):
+    has_hidden_total = any(row.overall.count is None for row in classes)
+    if has_hidden_total:
         return True
-    # Table 1 less the evaluated rows describes the sites that sent no metrics.
+    # A reader who subtracts the evaluated rows from Table 1 gets the classes of the sites that sent no metrics.
     not_evaluated = sum(site.summary.rows for site in sites) - evaluated
     if not_evaluated == 0:
         return False
@@ -52,7 +54,9 @@ def overall_metrics(
     metrics: Mapping[str, float], rows: int | None, sums: Mapping[str, int], min_count: int
 ) -> dict[str, float]:
     """Return the metrics over all sites, or none if the rows or one of two classes are few."""
-    counts = [rows or 0, from_fixed(sums.get("yes", 0)), from_fixed(sums.get("no", 0))]
+    positives = from_fixed(sums.get("yes", 0))  # sums are stored as fixed-point integers
+    negatives = from_fixed(sums.get("no", 0))
+    counts = [rows or 0, positives, negatives]
     if any(is_small(count, min_count) for count in counts):
         return {}
     return dict(metrics)
@@ -82,11 +86,14 @@ def site_metrics(
     sensitive |= rare_outcomes(sites) & sent.keys()
     if is_binary:
         sensitive |= {name for name, evaluation in sent.items() if _has_rare_class(evaluation, min_count)}
-    if sites and sites[0].summary.time:  # a site with few events withholds its concordance
+    is_survival = bool(sites and sites[0].summary.time)
+    if is_survival:  # a site with few events withholds its concordance
         sensitive |= {name for name, evaluation in sent.items() if "concordance" not in evaluation.metrics}
 
     hidden = sensitive | (_sites_with_hidden_outcome(sites) & sent.keys())
-    if hidden == sensitive:  # the overall metrics less those of all other sites would reveal them
+    # The overall metrics less those of all other sites would reveal the sensitive ones. So hide one more as a cover.
+    has_cover = hidden != sensitive
+    if not has_cover:
         hidden = with_cover(sensitive, sizes)
 
     shown: dict[str, dict[str, float]] = {}
@@ -121,11 +128,11 @@ def _has_rare_class(evaluation: ClientEvaluation, min_count: int) -> bool:
         return False
     positive_share = (accuracy - specificity) / (sensitivity - specificity)
     smaller_class = min(positive_share, 1 - positive_share) * evaluation.examples
-    return smaller_class < min_count - 0.5
+    return smaller_class < min_count - 0.5  # as if rounded to whole rows
 
 
 def rounded(value: float) -> float:
-    """Round a metric to three decimals or digits, since an exact fraction reveals its denominator."""
+    """Round a metric to three decimals, or below 0.1 to three digits. An exact fraction reveals its denominator."""
     if abs(value) >= 0.1:
         return round(value, 3)
     return float(f"{value:.3g}")

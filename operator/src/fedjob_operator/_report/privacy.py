@@ -43,7 +43,8 @@ class Privacy:
 
     @override
     def __str__(self) -> str:
-        return "; ".join(filter(None, (spending_text(self), features_text(self)))) or "none"
+        clauses = [spending_text(self), features_text(self)]
+        return "; ".join(filter(None, clauses)) or "none"
 
 
 def privacy_of(job: FederatedJob) -> Privacy:
@@ -89,7 +90,7 @@ def epsilon_text(epsilon: float | None) -> str:
     """Format an epsilon. It is a bound, so it is rounded up."""
     if epsilon is None:
         return "unknown"
-    thousandths = math.ceil(round(epsilon * 1000, 9))
+    thousandths = math.ceil(round(epsilon * 1000, 9))  # `round` keeps a floating-point error from adding one
     return f"{thousandths / 1000:.3f}"
 
 
@@ -124,4 +125,6 @@ def privacy_line(job: FederatedJob) -> str:
 
 
 def _is_local(job: FederatedJob) -> bool:
-    return bool(job.status.layout) and job.status.images is None
+    """Return whether a job runs on one machine. On a cluster, it gets its container images when it is accepted."""
+    is_accepted = bool(job.status.layout)
+    return is_accepted and job.status.images is None

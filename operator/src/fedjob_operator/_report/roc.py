@@ -2,7 +2,8 @@
 
 Sites send no single predictions. They sort their rows into *bins* by predicted probability, and the evaluation's sums
 have three totals for each bin: its ``rows``, the positive ones (``yes``), and the sum of the predictions
-(``expected``). A step of a curve shows the counts of a bin, so neighbouring bins are joined until none is small.
+(``expected``). A step of a curve shows the counts of a bin, so neighbouring bins are joined until no count is *small*:
+above 0 and below ``min_count``, so that patients could be recognised.
 """
 
 import math
@@ -27,8 +28,9 @@ def auc_interval(auc: float | None, sums: Mapping[str, int]) -> tuple[float, flo
     if auc is None or min(sum(positives), sum(negatives)) < 2:
         return None
     variance = _placement_variance(positives, negatives) + _placement_variance(negatives, positives)
-    margin = critical_value(None) * math.sqrt(variance)
-    if margin > 1e-9:
+    normal_quantile = critical_value(None)  # 1.96
+    margin = normal_quantile * math.sqrt(variance)
+    if margin > 1e-9:  # perfectly separated classes give a variance of 0, which is no usable interval
         return max(auc - margin, 0.0), min(auc + margin, 1.0)
     return None
 
@@ -53,7 +55,10 @@ def _placement_variance(counts: Sequence[float], other_counts: Sequence[float]) 
 
 
 def curves(sums: Mapping[str, int], min_count: int) -> tuple[tuple[RocPoint, ...], tuple[RiskGroup, ...]]:
-    """Return ROC and calibration. Each risk group is made of whole steps of the ROC, so no difference is small."""
+    """Return the points of the ROC curve and of the calibration curve.
+
+    Each point of the calibration joins whole steps of the ROC, so comparing the curves reveals no small count.
+    """
 
     def has_no_small_class(group: Bin) -> bool:
         return not any(is_small(round(count), min_count) for count in (group.yes, group.rows - group.yes))
@@ -70,7 +75,11 @@ def curves(sums: Mapping[str, int], min_count: int) -> tuple[tuple[RocPoint, ...
         RocPoint(specificity=cleared / negatives, sensitivity=1 - missed / positives)
         for missed, cleared in zip(false_negatives, true_negatives, strict=True)
     )
-    risk_groups = _merged(steps, lambda group: group.rows * RISK_GROUPS >= positives + negatives)
+
+    def has_its_share_of_rows(group: Bin) -> bool:
+        return group.rows * RISK_GROUPS >= positives + negatives
+
+    risk_groups = _merged(steps, has_its_share_of_rows)
     calibration = tuple(
         RiskGroup(rows=round(group.rows), predicted=group.expected / group.rows, observed=group.yes / group.rows)
         for group in risk_groups

@@ -1,7 +1,7 @@
 """Build a report's table of the rows that each site has used, held out for the metrics, or left out.
 
-The counts come from the survey, the summary that each site sends before round 1. A small count is hidden, and so is
-another site's, because the total would otherwise reveal it.
+The counts come from the survey, the summary that each site sends before round 1. A count is small if it is above 0 and
+below `min_cell`. `suppressed` replaces it with ``None``, and another site's too, because the total would reveal it.
 """
 
 from collections.abc import Sequence
@@ -36,14 +36,15 @@ def row_counts(sites: Sequence[SurveyedSite], evaluated: int | None = None) -> t
 def _line(name: str, sites: Sequence[SurveyedSite], counts: Sequence[int]) -> Row:
     min_count = min_cell(sites)
     total = sum(counts)
-    return _row(name, sites, suppressed(counts, min_count), None if is_small(total, min_count) else total)
+    shown_total = None if is_small(total, min_count) else total
+    return _row(name, sites, suppressed(counts, min_count), shown_total)
 
 
 def held_out_line(sites: Sequence[SurveyedSite], evaluated: int | None) -> Row:
     """Return the line of the held-out rows, which could reveal two other counts.
 
-    They are a known share of a site's rows, so they are hidden wherever those are. Their total less the ``evaluated``
-    rows counts the rows of the sites that sent no metrics.
+    They are a known share of a site's rows, so they are hidden wherever the training rows are. And their total minus
+    the ``evaluated`` rows gives the rows of the sites that sent no metrics, so the total is hidden if those are few.
     """
     min_count = min_cell(sites)
     counts = [site.summary.held_out for site in sites]
@@ -52,7 +53,7 @@ def held_out_line(sites: Sequence[SurveyedSite], evaluated: int | None) -> Row:
     if total > 0:
         hidden = sites_of_hidden_size(sites)
         harmless = [None if site.name in hidden else count for site, count in zip(sites, shown, strict=True)]
-        if harmless != shown:
+        if harmless != shown:  # the counts that are newly hidden must not follow from the total either
             shown = suppressed(harmless, min_count)
     not_evaluated = total - (evaluated or 0)
     is_total_hidden = is_small(total, min_count) or is_small(not_evaluated, min_count)

@@ -1,8 +1,9 @@
 """Build the files of a report that each site of a federation gets when a job is complete.
 
 The operator reads the round log from the job's aggregator, checks it against the digests in the status, and hands the
-HTML and JSON to the hub. This is the only time that it reads a model, and only that of a job on tables. The rest of the
-report imports NumPy and takes time, so it is imported late and runs in a thread.
+HTML and JSON to the hub, the server that the sites connect to. This is the only time that it reads a model, and only
+that of a job on tables. The rest of the report imports NumPy and takes time, so it is imported late and runs in a
+thread.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
         ValueError: There can be no report; trying again does not help.
     """
     last = job.status.model
-    final = resulting_model(job)
+    final = resulting_model(job)  # the model to describe, which may be from an earlier round than the last
     if last is None or final is None:
         raise ValueError("the job has no model")
     detailed = await asyncio.to_thread(_detailed_rounds, job, final.round)
@@ -38,7 +39,8 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
         raise ValueError("the round log lacks the final model")
     model = None
     # A model of images or texts may have gigabytes, and its report needs none of them.
-    if records[0].survey and not examples_kind(job):
+    has_tables = records[0].survey is not None and not examples_kind(job)
+    if has_tables:
         model = await get(model_path(final.round))
         if f"sha256:{hashlib.sha256(model).hexdigest()}" != final.digest:
             raise ValueError("the final model does not have its digest")
@@ -74,7 +76,7 @@ async def _records(get: Callable[[str], Awaitable[bytes]], last: int, detailed: 
 
 
 def _shortened(record: RoundRecord) -> RoundRecord:
-    """Keep the overall metrics, and the counts that decide whether they may be shown."""
+    """Drop a record's details. Keep the overall metrics, and the class sizes that decide whether they may be shown."""
     sums = {name: value for name, value in (record.sums or {}).items() if name in ("yes", "no")}
     details: dict[str, object] = {
         "participants": [],

@@ -15,7 +15,7 @@ from fedjob_protocol.algorithms import Curve, Table, Text
 
 
 def as_csv(report: Report) -> str:
-    """Format a report. An apostrophe keeps a spreadsheet program from reading text as a formula."""
+    """Format a report. `write_rows` adds an apostrophe where a spreadsheet program could read text as a formula."""
     common: dict[CsvSection, Iterable[Line]] = {
         "results": _algorithm_results(report),
         "coefficients": _coefficients(report),
@@ -27,11 +27,12 @@ def as_csv(report: Report) -> str:
         "curves": _curves(report),
         "texts": _texts(report),
     }
-    of_workload = author_of(report).csv_lines(report)
+    workload = author_of(report)
+    workload_lines = workload.csv_lines(report)
     lines: list[Line] = [HEADER]
     for section, common_lines in common.items():
         lines += common_lines
-        lines += of_workload.get(section, ())
+        lines += workload_lines.get(section, ())
     text = io.StringIO()
     write_rows(lines, text, quotes_text=True)
     return text.getvalue()
@@ -43,11 +44,12 @@ def _algorithm_results(report: Report) -> Iterator[Line]:
         if isinstance(result, Table):
             for number, row in enumerate(result.rows, 1):
                 for column, cell in zip(result.columns, row, strict=True):
-                    yield "results", result.title, str(number), "", column, "" if cell is None else cell
+                    value = "" if cell is None else cell
+                    yield from measure_lines({column: value}, "results", result.title, level=str(number))
         elif isinstance(result, Curve):
             points = [(name, x, y) for name, line in result.lines.items() for x, y in line]
             for number, (name, x, y) in enumerate(points, 1):
-                yield from measure_lines({"line": name, "x": x, "y": y}, "results", result.title, str(number))
+                yield from measure_lines({"line": name, "x": x, "y": y}, "results", result.title, level=str(number))
         elif isinstance(result, Text):
             yield text_line(result.text, "results", result.title)
 
@@ -93,14 +95,16 @@ def _history(report: Report) -> Iterator[Line]:
 
 
 def _local_baseline(report: Report) -> Iterator[Line]:
+    """Yield the comparison of the federated model with the one that each site has trained alone."""
     baseline = report.local_baseline
     if baseline is None:
         return
     for text in (baseline.summary, *baseline.caveats):
-        yield text_line(text, "localBaseline", "")
+        yield text_line(text, "localBaseline", name="")
     for site in baseline.sites:
-        for line in field_lines(site, "localBaseline", "", site=site.site):
-            if line[HEADER.index("measure")] != "site":
+        for line in field_lines(site, "localBaseline", name="", site=site.site):
+            *_, measure, _ = line
+            if measure != "site":  # the site has its own column
                 yield line
         for name, figure in site.metrics.items():
             yield from field_lines(figure, "localBaseline", name, site=site.site)
@@ -115,13 +119,17 @@ def _local_baseline(report: Report) -> Iterator[Line]:
 def _compared_model(site: SiteBaseline, model: str, classes: Sequence[str]) -> Iterator[Line]:
     """Yield the curves and the confusion matrix of a site's ``federated`` or ``alone`` model."""
     for entry in site.history:
-        yield "localBaselineHistory", site.metric or "", str(entry.round), site.site, model, getattr(entry, model)
-    for number, (false_positive_rate, sensitivity) in enumerate(getattr(site.roc, model, ()), 1):
+        value = {model: getattr(entry, model)}
+        yield from measure_lines(value, "localBaselineHistory", site.metric or "", str(entry.round), site=site.site)
+    roc = getattr(site.roc, model) if site.roc else ()
+    for number, (false_positive_rate, sensitivity) in enumerate(roc, 1):
         rates = {"specificity": round(1 - false_positive_rate, 3), "sensitivity": sensitivity}
-        yield from measure_lines(rates, "localBaselineRoc", model, str(number), site.site)
-    for actual, row in zip(classes, getattr(site.confusion, model, ()), strict=False):
+        yield from measure_lines(rates, "localBaselineRoc", name=model, level=str(number), site=site.site)
+    confusion = getattr(site.confusion, model) if site.confusion else ()
+    for actual, row in zip(classes, confusion, strict=False):
         for predicted, count in zip(classes, row, strict=False):
-            yield "localBaselineConfusion", actual, predicted, site.site, model, "" if count is None else count
+            value = {model: "" if count is None else count}
+            yield from measure_lines(value, "localBaselineConfusion", name=actual, level=predicted, site=site.site)
 
 
 def _privacy(report: Report) -> Iterator[Line]:

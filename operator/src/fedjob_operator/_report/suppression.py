@@ -14,7 +14,9 @@ from fedjob_protocol._tables.summary import MIN_CELL, SurveyedSite
 def min_cell(sites: Sequence[SurveyedSite]) -> int:
     """Return the smallest count of rows that a report shows: the ``min_count`` of the other functions.
 
-    The strictest site decides. A site's limit below the default holds for the job, not for the readers of its report.
+    Each site has its own limit, and the strictest decides. A site may go below the default, `MIN_CELL`, for what it
+    sends to the job, but a report has more readers and never does.
+
     Limits count patients. If the limit is 5 and a patient can have 3 rows, 12 rows may be of only 4 patients, so the
     result is 13.
     """
@@ -51,7 +53,8 @@ def with_cover(hidden: Collection[str], sizes: Mapping[str, int]) -> set[str]:
     others = [name for name in sizes if name not in hidden]
     if not others:
         return set(hidden)
-    return {*hidden, min(others, key=sizes.__getitem__)}
+    smallest = min(others, key=lambda name: sizes[name])
+    return {*hidden, smallest}
 
 
 def hidden_cells(counts: Sequence[Sequence[int]], min_count: int) -> set[tuple[int, int]]:
@@ -76,8 +79,10 @@ def hidden_cells(counts: Sequence[Sequence[int]], min_count: int) -> set[tuple[i
     grouped_counts = [[total(rows, columns) for columns in column_groups] for rows in row_groups]
     block_rows, block_columns = _hidden_block(grouped_counts, min_count)
 
-    hidden = set(product(row_groups[0], chain(*column_groups)))
-    hidden.update(product(chain(*row_groups), column_groups[0]))
+    rows_with_hidden_total = row_groups[0]
+    columns_with_hidden_total = column_groups[0]
+    hidden = set(product(rows_with_hidden_total, chain(*column_groups)))
+    hidden.update(product(chain(*row_groups), columns_with_hidden_total))
     for row, column in product(block_rows, block_columns):
         hidden.update(product(row_groups[row], column_groups[column]))
     return hidden

@@ -43,10 +43,12 @@ def wrapped(text: str, width: int) -> list[str]:
     if not text.strip():
         return [""]
     text_width = sum(map(_letter_width, text))
-    return wrap(text, int(width * len(text) / text_width))
+    letters_per_line = int(width * len(text) / text_width)
+    return wrap(text, letters_per_line)
 
 
 def _letter_width(letter: str) -> float:
+    """Estimate the width of a letter, as a multiple of that of a small Latin one."""
     if letter >= "\u2e80":  # East Asian scripts
         return 2
     return 1.4 if letter.isupper() else 1

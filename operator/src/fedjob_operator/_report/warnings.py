@@ -2,6 +2,8 @@
 
 They tell a reader where the figures may mislead: a fit that did not converge, sites that are in the tables but not in
 the model, or a suspiciously good AUC. They are derived from the job's records when the report is built.
+
+The survey is the summary of its data that each site sends before training, and Table 1 is the report's table of it.
 """
 
 import re
@@ -22,13 +24,15 @@ _SUSPICIOUS_AUC: Final = 0.999
 _MIN_ROWS_FOR_SUSPICION: Final = 100
 """With fewer rows, a good model may order all of them rightly by chance."""
 _FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are held out|to evaluate)")
-"""A message that is reworded, as the data have no fault. Older sites say "held out" even of training rows."""
+"""A site's refusal to evaluate few rows. The report rewords it, since the data have no error.
+
+Older sites say "held out" even of training rows."""
 
 
 def round_warnings(results: JobResults) -> Iterator[str]:
     """Yield the warnings about the course of the job, and about the sites that took part in it."""
     final = results.final
-    if final.fit is None:
+    if final.fit is None:  # trained for a number of rounds, not fitted until convergence
         yield from _better_round(results)
     elif final.fit.state is not FitState.CONVERGED:
         yield "the job stopped before the fit had converged, so there are no coefficients"
@@ -39,16 +43,18 @@ def round_warnings(results: JobResults) -> Iterator[str]:
         problem = _FEW_ROWS.sub(f"too few {results.unit} to evaluate", final.evaluation_problem)
         yield f"the evaluation is incomplete: {problem}"
     for warning in results.job.status.warnings or ():
-        if warning.reason in set(Discrepancy):
+        if warning.reason in set(Discrepancy):  # found by comparing fingerprints, such as that data have changed
             yield warning.message
     yield from _absent_sites(results)
-    if results.survey.basis is None:
+    has_summary_per_site = results.survey.basis is None
+    if has_summary_per_site:
         yield from _partly_included_sites(results)
     elif results.survey.basis is Basis.TOTALS:
         yield from _total_warnings(results)
 
 
 def _better_round(results: JobResults) -> Iterator[str]:
+    """Warn if an earlier model was the best. On images or texts, a final model that is as good needs no warning."""
     final = results.final
     best = results.job.status.best
     if best is None or best.round == final.round:
@@ -110,9 +116,9 @@ def patient_notes(results: JobResults, metrics: Mapping[str, float]) -> Iterator
     """Explain how the report differs if patients have several rows."""
     sites = results.survey.sites
     unit = results.unit
-    patient_rows = max((site.summary.patient_rows or 0 for site in sites), default=0)
-    if patient_rows:
+    most_rows_per_patient = max((site.summary.patient_rows or 0 for site in sites), default=0)
+    if most_rows_per_patient:
         interval = ", and the AUC has no interval" if "auc" in metrics else ""
         yield f"patients have several {unit}; the tables count {unit}{interval}"
-    if patient_rows > 1:
+    if most_rows_per_patient > 1:
         yield f"some groups have few patients with many {unit}, so all counts below {min_cell(sites)} are hidden"

@@ -16,16 +16,17 @@ from fedjob_operator._report.workload import author_of
 POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 """The content security policy of the file."""
 SITES_ACROSS: Final = 5
-"""The number of sites that fit across a printed page. Of more, a table shows the range, and folds the rest away."""
+"""The number of sites that fit across a printed page. With more, a table shows their range, and folds them away."""
 
 
 def as_html(report: Report) -> str:
     """Return the web page of a report."""
-    page = author_of(report).page(report)
+    workload = author_of(report)
+    page = workload.page(report)
     return page.template.render(
         report=report,
         policy=POLICY,
-        next_table=count(1).__next__,
+        next_table=count(1).__next__,  # each call gives the number of the next caption
         next_figure=count(1).__next__,
         across=SITES_ACROSS,
         span=_range_of_sites,
@@ -55,7 +56,7 @@ def _range_of_sites(row: Row) -> str:
     values = [cell.mean for cell in row.sites.values() if cell.mean is not None]
     decimals = row.decimals
     unit = ""
-    if not values:
+    if not values:  # a row of counts
         values = [cell.percent for cell in row.sites.values() if cell.percent is not None]
         decimals = 1
         unit = " %"

@@ -83,12 +83,12 @@ class WorkloadReport:
 
 
 def report_part_of(job: FederatedJob) -> WorkloadReport:
-    """Return the part that builds a job's report."""
+    """Return the ``REPORT`` of a job's workload, or the defaults if it has none."""
     return part_of_job("report", WorkloadReport, built_in_model_name(job.spec), job.spec.strategy.name)
 
 
 def author_of(report: Report) -> WorkloadReport:
-    """Return the part that has built a report, and so can format it."""
+    """Return the ``REPORT`` of the workload that has built a report, and so can format it."""
     for part in all_parts("report", WorkloadReport):
         if part.has_completed(report):
             return part

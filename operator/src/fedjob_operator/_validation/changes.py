@@ -33,7 +33,7 @@ def immutable_changes(
         new: The edited spec.
         committed: Number of the last committed round; -1 if there is none.
         complete: Whether the job is complete.
-        layout: The job's layout, which limits replicas without maxReplicas.
+        layout: The client indices that each group got when the job was accepted. No group can grow beyond them.
     """
     problems = list(_changes(["spec"], dump(old), dump(new), suspended=old.suspend))
     if new.rounds < committed:
@@ -44,7 +44,7 @@ def immutable_changes(
             f"cannot be raised to {new.rounds}: the job is complete; continue in a new one with spec.model.initFrom"
         )
         problems.append(Problem("spec.rounds", message))
-    # The data are partitioned among the clients of the layout.
+    # The data were partitioned for a fixed number of clients, so a further one would have no share.
     limits = {group.name: group_capacity(group) for group in old.client_groups}
     limits |= {entry.group: entry.count for entry in layout}
     old_members = {group.name: _listed_members(group) for group in old.client_groups if group.external}
@@ -55,7 +55,7 @@ def immutable_changes(
 
 
 def _listed_members(group: ClientGroup) -> list[str]:
-    """Return the members as in the manifest, without the sites that a federation's hub has filled in."""
+    """Return the names of an external group's clients as in the manifest, without those that a federation adds."""
     return list(dump(group.external)["members"]) if group.external else []
 
 
@@ -66,7 +66,8 @@ def _group_changes(path: str, group: ClientGroup, old_members: list[str], limit:
     if group.external and group.external.federation and members != old_members:
         yield Problem(members_path, "cannot be changed in a federation, whose sites approve the list; start a new job")
         return
-    if members[: len(old_members)] != old_members:
+    keeps_old_positions = members[: len(old_members)] == old_members
+    if not keeps_old_positions:
         yield Problem(members_path, "names can only be added at the end: the position is the client's index")
     if limit is None:
         return
@@ -79,7 +80,9 @@ def _group_changes(path: str, group: ClientGroup, old_members: list[str], limit:
 def _changes(location: list[int | str], old: Any, new: Any, *, suspended: bool) -> Iterator[Problem]:
     """Compare two JSON values recursively, and yield each difference in a field that is fixed."""
     path = path_of(location)
-    if old == new or ALWAYS.fullmatch(path) or (suspended and WHILE_SUSPENDED.fullmatch(path)):
+    if old == new or ALWAYS.fullmatch(path):  # the patterns match the fields that may change
+        return
+    if suspended and WHILE_SUSPENDED.fullmatch(path):
         return
     if isinstance(old, dict) and isinstance(new, dict):
         for name in dict.fromkeys([*old, *new]):

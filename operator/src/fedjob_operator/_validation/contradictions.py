@@ -4,8 +4,8 @@
 assume that it has found nothing.
 
 The CRD states the same rules in CEL, so that ``kubectl apply`` refuses such a job at once. When you change one, change
-``docs/generator/cel_rules.py`` too; the tests compare both on the same manifests. The exception is the parameters of
-strategies outside `IN_SCHEMA`, which only this module checks.
+``docs/generator/cel_rules.py`` too; the tests compare both on the same manifests. The CRD knows the parameters of only
+the strategies in `IN_SCHEMA`, so this module alone checks those of the others.
 """
 
 import json
@@ -34,7 +34,7 @@ from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 
-_POLICY: Final = "spec.roundPolicy"
+_ROUND_POLICY: Final = "spec.roundPolicy"
 
 
 def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
@@ -63,9 +63,12 @@ def _initial_model_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     if len(sources) != 1:
         yield Problem(path, f"needs exactly one of federatedJob, claim and file; has {' and '.join(sources) or 'none'}")
     job = origin.federated_job
-    if job is not None and job.checkpoint is Checkpoint.ROUND and job.round is None:
+    if job is None:
+        return
+    needs_round = job.checkpoint is Checkpoint.ROUND
+    if needs_round and job.round is None:
         yield Problem(f"{path}.federatedJob.round", "missing; required for checkpoint Round")
-    if job is not None and job.checkpoint is not Checkpoint.ROUND and job.round is not None:
+    if not needs_round and job.round is not None:
         yield Problem(f"{path}.federatedJob.round", f"is only for checkpoint Round, not {job.checkpoint}")
 
 
@@ -85,18 +88,20 @@ def _data_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 def _partition_problems(path: str, partition: Partition | None) -> Iterator[Problem]:
     if partition is None:
         return
-    skewed = partition.scheme in {PartitionScheme.DIRICHLET, PartitionScheme.QUANTITY_SKEW}
-    if skewed and partition.alpha is None:
+    needs_alpha = partition.scheme in {PartitionScheme.DIRICHLET, PartitionScheme.QUANTITY_SKEW}
+    if needs_alpha and partition.alpha is None:
         yield Problem(f"{path}.alpha", f"missing; required for scheme {partition.scheme}")
-    if not skewed and partition.alpha is not None:
+    if not needs_alpha and partition.alpha is not None:
         yield Problem(f"{path}.alpha", f"is only for Dirichlet and QuantitySkew, not {partition.scheme}")
     if partition.scheme is not PartitionScheme.SHARDS and partition.shards_per_client is not None:
         yield Problem(f"{path}.shardsPerClient", f"is only for Shards, not {partition.scheme}")
 
 
 def _has_client_count(spec: FederatedJobSpec) -> bool:
-    """Return whether the number of clients is known; otherwise all rules on it would only repeat that problem."""
-    return not lacks_sites(spec) and all(group.replicas is not None or group.external for group in spec.client_groups)
+    """Return whether the number of clients is known. Without it, the rules on that number are skipped."""
+    if lacks_sites(spec):  # a federation has yet to list its sites
+        return False
+    return all(group.replicas is not None or group.external for group in spec.client_groups)
 
 
 def _strategy_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -115,10 +120,12 @@ def _strategy_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     # Strategies such as Krum compare all pairs of updates, and need enough honest ones.
     per_round = clients_per_round(spec)
     if per_round > MAX_COMPARED:
-        yield Problem(f"{_POLICY}.clientsPerRound", f"{per_round} is more than the limit of {name} ({MAX_COMPARED})")
+        yield Problem(
+            f"{_ROUND_POLICY}.clientsPerRound", f"{per_round} is more than the limit of {name} ({MAX_COMPARED})"
+        )
     if any(problem.path == f"{path}.byzantine" for problem in problems):
         return
-    byzantine = parameters["byzantine"]
+    byzantine = parameters["byzantine"]  # the number of dishonest clients to withstand
     needed = schema.model_validate({"byzantine": byzantine}).least_updates
     requirement = f"{byzantine} needs {needed} updates per round (2 * byzantine + 3)"
     if per_round < needed:
@@ -128,7 +135,10 @@ def _strategy_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def _custom_strategy_problems(path: str, parameters: Mapping[str, object]) -> Iterator[Problem]:
-    """Yield parameters that a built-in strategy has, too, and that are out of its range: the CRD has one for all."""
+    """Check the parameters of a user's strategy that have the name of a built-in strategy's parameter.
+
+    The CRD has one schema for the parameters of all strategies, so a cluster applies the built-in's range to them.
+    """
     for name, value in parameters.items():
         schemas = [schema for schema in IN_SCHEMA.values() if name in field_names(schema)]
         if not schemas:
@@ -145,13 +155,13 @@ def _client_count_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     wanted = clients_per_round(spec)
     extra = over_select(spec)
     if wanted > clients:
-        yield Problem(f"{_POLICY}.clientsPerRound", f"{wanted} is more than the number of clients ({clients})")
+        yield Problem(f"{_ROUND_POLICY}.clientsPerRound", f"{wanted} is more than the number of clients ({clients})")
     elif wanted + extra > clients:
         message = f"clientsPerRound ({wanted}) + {extra} is more than the number of clients ({clients})"
-        yield Problem(f"{_POLICY}.overSelect", message)
+        yield Problem(f"{_ROUND_POLICY}.overSelect", message)
     reports = spec.round_policy.min_reports
     if reports is not None and reports > wanted:
-        yield Problem(f"{_POLICY}.minReports", f"{reports} is more than clientsPerRound ({wanted})")
+        yield Problem(f"{_ROUND_POLICY}.minReports", f"{reports} is more than clientsPerRound ({wanted})")
     if spec.min_clients is not None and spec.min_clients > clients:
         yield Problem("spec.minClients", f"{spec.min_clients} is more than the number of clients ({clients})")
     if clients == 0:
@@ -205,7 +215,7 @@ def _pod_settings(group: ClientGroup) -> Iterator[str]:
 
 
 def _too_large_for_members(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield a problem if the request that brings a member its job cannot have the model's parameters."""
+    """Yield a problem if the model's parameters do not fit into the request that sends an external client its job."""
     if any(group.external for group in spec.client_groups):
         size = len(json.dumps(dict(spec.model.parameters), separators=(",", ":"), ensure_ascii=False).encode())
         if size > MAX_REQUEST_CHARACTERS:
@@ -216,7 +226,8 @@ def _too_large_for_members(spec: FederatedJobSpec) -> Iterator[Problem]:
 def _storage_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     storage = spec.aggregator.storage
     path = "spec.aggregator.storage"
-    if re.match("[0-9.]*[1-9]", storage.size) is None:
+    is_above_zero = re.match("[0-9.]*[1-9]", storage.size) is not None  # "0.5Gi" is, and "0.0Gi" is not
+    if not is_above_zero:
         yield Problem(f"{path}.size", f'"{storage.size}" is not a valid size')
     if storage.read_only and storage.continue_from is None:
         yield Problem(f"{path}.readOnly", "needs continueFrom")

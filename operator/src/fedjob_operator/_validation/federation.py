@@ -1,7 +1,8 @@
 """Check a spec whose clients are the sites of a federation.
 
-Such a spec has one external group that names the federation. Its sites have joined once, so they need no tokens, and
-each approves the job's settings before it takes part. The checks run before a job is accepted.
+A federation is a set of sites that have joined once, so they need no tokens. Each approves a job's settings before it
+takes part. The spec names the federation in an external group, whose clients the operator does not start. The checks
+run before a job is accepted.
 """
 
 from collections.abc import Iterator
@@ -31,10 +32,13 @@ def unapprovable(spec: FederatedJobSpec, *, on_cluster: bool) -> Iterator[Proble
     """Yield the settings that sites cannot approve, since their effect is unknown before the job starts."""
     if federation_of(spec) is None:
         return
-    is_flower = any((group.trainer or "").partition(":")[0] == FLOWER_PACKAGE for group in spec.client_groups)
-    if is_flower and "stage" in spec.model.parameters:
+    trainer_modules = {group.trainer.partition(":")[0] for group in spec.client_groups if group.trainer}
+    # Only a run that a Flower ServerApp directs has the model parameter "stage".
+    has_server_app = FLOWER_PACKAGE in trainer_modules and "stage" in spec.model.parameters
+    if has_server_app:
         cause = "a ServerApp chooses the settings of each round, so the sites of a federation cannot approve them"
         yield Problem("spec.clientGroups", f"{cause}; run the app as a manifest, from `fedjob init --flower`")
-    if on_cluster and spec.model.init_from and spec.model.init_from.federated_job is None:
+    starts_from_file = spec.model.init_from is not None and spec.model.init_from.federated_job is None
+    if on_cluster and starts_from_file:
         cause = "the sites of a federation approve the digest of the initial model, but the operator reads no files"
         yield Problem("spec.model.initFrom", f"{cause}; use federatedJob, or `fedjob run` with the file")

@@ -39,7 +39,7 @@ def baseline_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def _why_not_trainable(spec: FederatedJobSpec) -> str | None:
-    if refusal := strategy_rules_of(spec).refused_settings.get("localBaseline"):
+    if refusal := strategy_rules_of(spec).refused_settings.get("localBaseline"):  # a workload's own reason
         return refusal
     is_built_in_regression = traits(spec).fits_regression and spec.strategy.name in STRATEGIES
     if not traits(spec).trains and not is_built_in_regression:
@@ -66,7 +66,8 @@ def _why_not_private(spec: FederatedJobSpec) -> str | None:
 def _why_not_comparable(spec: FederatedJobSpec) -> str | None:
     if EvaluationMode.CLIENTS not in evaluation_modes(spec):
         return "compares the models on each client's held-out data; add Clients to spec.evaluation.modes"
-    if spec.model.init_from and not lacks_sites(spec) and clients_per_round(spec) < num_clients(spec):
+    knows_clients = not lacks_sites(spec)  # a federation may have yet to list its sites
+    if spec.model.init_from and knows_clients and clients_per_round(spec) < num_clients(spec):
         cause = "with model.initFrom, only round 1 gives a client the model to start from"
         return f"{cause}; remove spec.roundPolicy.clientsPerRound, or this setting"
     if all(group.external is None and _holds_nothing_out(spec, group.data) for group in spec.client_groups):

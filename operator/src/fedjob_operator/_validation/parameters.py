@@ -21,18 +21,18 @@ from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import DataOverride
 
 Known: TypeAlias = Mapping[str, type[BaseModel]]
-"""Parameters of built-in models, data sets or the like, by name."""
+"""The pydantic class of the parameters of each built-in model, data set or the like, by its name."""
 
 
 def parameter_problems(path: str, given: Mapping[str, object], kind: type[BaseModel]) -> Iterator[Problem]:
-    """Yield the problems of parameters that should match a model."""
+    """Yield the problems of the ``given`` parameters at ``path``, which should match the pydantic class ``kind``."""
     try:
         kind.model_validate(dict(given))
     except ValidationError as error:
         for problem in problems_of(error, kind):
             field = f"{path}.{problem.path}" if problem.path else path
             message = problem.message
-            if message == UNKNOWN:
+            if message == UNKNOWN:  # the class has no such field
                 message += f"; known are {', '.join(field_names(kind)) or 'none'}"
             yield Problem(field, message)
 
@@ -49,7 +49,8 @@ def _name_or_parameter_problems(
 def training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the problems of optimizer and schedule. With a custom trainer in all groups, any optimizer is valid."""
     training = spec.training
-    if built_in_model_name(spec) is not None:
+    has_built_in_trainer = built_in_model_name(spec) is not None
+    if has_built_in_trainer:
         yield from _name_or_parameter_problems(
             "spec.training.optimizer", training.optimizer.name, training.optimizer.parameters, rules_of(spec).optimizers
         )
@@ -72,9 +73,9 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield unknown names and wrong parameters of models and data sets, in the order of a manifest.
 
     Groups with a custom trainer may use any names. External groups may use any data sets, since each of their clients
-    is started with its own. The spec has no `spec_problems`.
+    is started with its own. The spec must be free of contradictions.
     """
-    rules = rules_of(spec)
+    rules = rules_of(spec)  # those of the job's workload, such as boosted trees
     if problems := list(rules.model_parameter_problems(spec)):
         yield from problems
     elif built_in_model_name(spec) is not None:
@@ -100,8 +101,10 @@ def _data_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     for path, override in overrides.items():
         if override.name is not None:
             yield from _name_or_parameter_problems(path, override.name, override.parameters or {}, DATA_SETS)
-        elif override.parameters is not None and spec.data is not None and spec.data.name in DATA_SETS:
-            yield from parameter_problems(f"{path}.parameters", override.parameters, DATA_SETS[spec.data.name])
+        elif override.parameters is not None and spec.data is not None:  # other parameters for the shared data set
+            schema = DATA_SETS.get(spec.data.name)
+            if schema is not None:
+                yield from parameter_problems(f"{path}.parameters", override.parameters, schema)
 
 
 def _shared_data_problems(spec: FederatedJobSpec, overrides: Sequence[DataOverride]) -> Iterator[Problem]:
@@ -112,7 +115,8 @@ def _shared_data_problems(spec: FederatedJobSpec, overrides: Sequence[DataOverri
         return
     lacks_files = data.name in (IMAGES, TEXTS) and not data.path
     is_only_at_sites = data.name not in DATA_SETS or lacks_files
-    if is_only_at_sites and all(group.external is not None for group in spec.client_groups):
+    is_evaluator_only_reader = all(group.external is not None for group in spec.client_groups)
+    if is_only_at_sites and is_evaluator_only_reader:
         cause = f'the evaluator has no data "{data.name}", only the clients have'
         remedy = "set spec.evaluation.modes to [Clients], or spec.evaluation.data; [] turns evaluation off"
         yield Problem("spec.data.name", f"{cause}; {remedy}")

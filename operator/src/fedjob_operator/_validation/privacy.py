@@ -1,7 +1,8 @@
 """Refuse the settings that would defeat secure aggregation or differential privacy, or cannot work with them.
 
-Secure aggregation hides each party's input in a sum. A party is a pod or a member, so a pod with several clients counts
-once. Differential privacy adds noise that protects a unit: one record, or a whole client.
+Secure aggregation hides each party's input in a sum. A party is a pod, or a member: a client of an external group. So
+a host, a pod with several clients, counts once. Differential privacy adds noise that protects a unit: one record, or a
+whole client. A job with either of them ``hides_clients``.
 
 The checks run before a job is accepted. They protect the coordinator from mistakes. A site does not rely on them, and
 enforces its own policy.
@@ -72,7 +73,8 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
     """
     if (privacy := client_privacy(spec)) is None:
         return
-    if privacy.secure_aggregation and not lacks_sites(spec):
+    knows_clients = not lacks_sites(spec)  # a federation may have yet to list its sites
+    if privacy.secure_aggregation and knows_clients:
         yield from _party_problems(spec, privacy.secure_aggregation.min_parties, is_packed_later=is_packed_later)
     yield from _strategy_problems(spec, privacy)
     if privacy.of_unit(PrivacyUnit.RECORD):
@@ -99,12 +101,14 @@ def dropped_privacy(job: FederatedJob) -> list[Problem]:
     if '"privacy"' in text:
         with suppress(ValueError, RecursionError):
             applied = json.loads(text)
-    if job.spec.privacy is None and any(value is not None for value in _privacy_of(applied).values()):
+    was_requested = any(value is not None for value in _privacy_of(applied).values())
+    if was_requested and job.spec.privacy is None:
         message = "is in the applied manifest, but the cluster dropped it, as an older CRD does"
         return [
             Problem("spec.privacy", f"{message}; upgrade the chart with its CRD, delete the job, and apply it again")
         ]
-    # The CRD keeps such a null, but `kubectl apply` removes it before it sends the job.
+    # A field without a value is null. The cluster stores a null, but `kubectl apply` removes it before it sends the
+    # job, so look in the applied manifest, too.
     stored = job.spec.privacy.model_dump(by_alias=True, exclude_unset=True) if job.spec.privacy else None
     problems = valueless_privacy({"spec": {"privacy": stored}}) or valueless_privacy(applied)
     if not problems and job.spec.privacy == Privacy():
@@ -114,7 +118,9 @@ def dropped_privacy(job: FederatedJob) -> list[Problem]:
 
 
 def _privacy_of(document: Any) -> Mapping[str, Any]:
-    return as_object(as_object(as_object(document).get("spec")).get("privacy"))
+    """Return ``spec.privacy`` of an unparsed manifest; empty if it is missing or malformed."""
+    spec = as_object(as_object(document).get("spec"))
+    return as_object(spec.get("privacy"))
 
 
 # Parties
@@ -133,13 +139,16 @@ def party_sizes(spec: FederatedJobSpec, size_of: Callable[[ClientGroup], int] = 
 def largest_sum(spec: FederatedJobSpec) -> tuple[str, int]:
     """Return the purpose and the parties of the largest sum that is possible, with all groups at maxReplicas."""
     sizes = party_sizes(spec, group_capacity)
-    if spec.privacy and spec.privacy.columns and not spec.privacy.differential:
+    has_masked_survey = spec.privacy and spec.privacy.columns and not spec.privacy.differential
+    if has_masked_survey:
         return "the survey of tables", len(sizes)
     if EvaluationMode.CLIENTS in evaluation_modes(spec):
         return "an evaluation by clients", len(sizes)
     policy = spec.round_policy
-    wanted = count_of(policy.clients_per_round or sum(sizes), sum(sizes))
-    return "a round", min(wanted + count_of(policy.over_select, wanted), len(sizes))
+    clients = sum(sizes)
+    wanted = count_of(policy.clients_per_round or clients, clients)  # the fields may be percentages
+    extra = count_of(policy.over_select, wanted)
+    return "a round", min(wanted + extra, len(sizes))
 
 
 def _party_problems(spec: FederatedJobSpec, min_parties: int, *, is_packed_later: bool) -> Iterator[Problem]:
@@ -189,14 +198,16 @@ def _most_packed(spec: FederatedJobSpec) -> FederatedJobSpec:
 
 def _strategy_problems(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
     yield from broken_rules(spec, PRIVACY_RULES)
-    is_directed = spec.client_groups[0].trainer == _FLOWER and "stage" in spec.model.parameters
-    if is_directed and not privacy.of_unit(PrivacyUnit.RECORD):
+    # Only a run that a Flower ServerApp directs has the model parameter "stage".
+    has_server_app = spec.client_groups[0].trainer == _FLOWER and "stage" in spec.model.parameters
+    if has_server_app and not privacy.of_unit(PrivacyUnit.RECORD):  # that unit refuses every Flower app below
         message = f"a Flower app's ServerApp reads each reply, so it cannot run with {_EITHER}"
         yield Problem("spec.privacy", f"{message}; run the app as a manifest, from `fedjob init --flower`")
 
 
 def _record_privacy_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     model = MODEL_TRAITS.get(built_in_model_name(spec) or "")
+    # A model that brings its own algorithm is judged by the rules on algorithms.
     if model is not None and not model.algorithm and not model.has_example_gradients:
         remedy = "use mlp, or a TorchTrainer" if model.takes_images else "use unit Client, or secure aggregation alone"
         message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
@@ -222,7 +233,8 @@ def _client_privacy_problems(spec: FederatedJobSpec, settings: Differential) -> 
         yield Problem("spec.aggregator.replication.ack", message)
     if EvaluationMode.CLIENTS in evaluation_modes(spec):
         leak = "their exact metrics would defeat differential privacy for clients"
-        if spec.evaluation.data is None and evaluation_modes(spec) != spec.evaluation.modes:
+        is_implied = evaluation_modes(spec) != spec.evaluation.modes  # the manifest does not ask for this mode itself
+        if spec.evaluation.data is None and is_implied:
             message = f"the clients would evaluate, as only they have tables, but {leak}; set it to []"
             yield Problem("spec.evaluation.modes", f"{message}, or give the evaluator a file in spec.evaluation.data")
         else:

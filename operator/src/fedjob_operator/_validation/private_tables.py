@@ -36,7 +36,7 @@ def _column_problems(privacy: Privacy) -> Iterator[Problem]:
     for index, column in enumerate(columns):
         path = f"{_COLUMNS}[{index}]"
         scaling = {"mean": column.mean, "scale": column.scale}
-        if column.categories is None:
+        if column.categories is None:  # a column of numbers
             missing = [field for field, value in scaling.items() if value is None]
             if privacy.differential and missing:
                 cause = f"{show(column.name)} has no {' and '.join(missing)}, and differential privacy computes none"
@@ -51,7 +51,8 @@ def _column_problems(privacy: Privacy) -> Iterator[Problem]:
 
 
 def _missing_or_needless_columns(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
-    has_tables = not traits(spec).trains or any(reads_table(spec, group) for group in spec.client_groups)
+    needs_tables = not traits(spec).trains  # an algorithm without local training works only on tables
+    has_tables = needs_tables or any(reads_table(spec, group) for group in spec.client_groups)
     may_have_tables = has_tables or any(group.trainer or group.external for group in spec.client_groups)
     if has_tables and not privacy.columns:
         example = '[{name: age}, {name: sex, categories: ["f", "m"]}]'
@@ -70,10 +71,12 @@ def _group_problems(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Proble
         parameters = united_parameters(spec.data, override)
         problems = [*_unstated_outcome(spec, group, parameters), *_leaking_parameters(spec, privacy, parameters)]
         for name, message in problems:
-            is_in_group = spec.data is None or override.name is not None or name in (override.parameters or {})
+            has_own_data_set = spec.data is None or override.name is not None
+            is_in_group = has_own_data_set or name in (override.parameters or {})
             section = f"spec.clientGroups[{index}].data" if is_in_group else "spec.data"
             yield Problem(f"{section}.parameters.{name}", message)
-        if privacy.columns and group.trainer is None and built_in_model(spec).outcome is not Outcome.NONE:
+        has_known_outcome = group.trainer is None and built_in_model(spec).outcome is not Outcome.NONE
+        if privacy.columns and has_known_outcome:
             yield from _listed_outcome_problems(spec, privacy, parameters)
 
 
@@ -88,7 +91,7 @@ def _unstated_outcome(
     for name in required:
         column = parameters.get(name)
         if column is None:
-            if group.external is None:
+            if group.external is None:  # an external site may name the column in its policy
                 yield name, f"{_NOT_TOLD} its columns, so name this one"
         elif not isinstance(column, str | bool):  # YAML reads the name y as true
             rule = "with secure aggregation or differential privacy the column needs its name, as a string"
@@ -127,7 +130,8 @@ def _listed_outcome_problems(
         if not isinstance(value, str):
             continue
         column = listed.get(comparable_name(value))
-        if built_in_model(spec).outcome is not Outcome.VALUES:
+        has_numeric_label = built_in_model(spec).outcome is Outcome.VALUES
+        if not has_numeric_label:
             if column:
                 yield Problem(_COLUMNS, f"{show(value)} is the {name}, not an input; remove it from the list")
         elif column and column.categories:

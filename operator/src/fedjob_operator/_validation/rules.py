@@ -58,7 +58,8 @@ def _initial_file_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     file = spec.model.init_from.file if spec.model.init_from else None
     if file is None:
         return
-    if url_parts(file) is None:
+    is_local_path = url_parts(file) is None
+    if is_local_path:
         yield Problem(path, "is only for `fedjob run`; on a cluster use claim or federatedJob, or the URL of an object")
     if is_object_url(file) and all(group.external for group in spec.client_groups):
         yield Problem(path, "is read by a client's pod, but all groups are external; use claim or federatedJob")
@@ -67,8 +68,10 @@ def _initial_file_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 def _code_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     if spec.code is None:
         return
-    # Undeclared traits are left to the aggregator, which knows the right ones.
-    with_code = {group.name for group in spec.client_groups if group.trainer or module_of(spec.strategy.name)}
+    # Any group may need the code of a user's algorithm. The manifest may not say whether that has a part for the
+    # sites, so this is left to the aggregator, which loads the class.
+    has_custom_algorithm = bool(module_of(spec.strategy.name))
+    with_code = {group.name for group in spec.client_groups if group.trainer or has_custom_algorithm}
     for name in spec.code.groups:
         if name not in with_code:
             yield Problem("spec.code.groups", f'there is no group "{name}" with a trainer')
@@ -89,14 +92,15 @@ _CLIENT_REFERENCE: Final = re.compile(r"(?<!\$)(?:\$\$)*(\$\(FEDJOB_CLIENT_(?:IN
 
 
 def _host_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the hosts whose template is written for one client. CEL cannot look into templates."""
+    """Yield the groups with several clients in a pod whose template is written for one. The CRD cannot check that."""
     for index, group in enumerate(spec.client_groups):
         if group.clients_per_pod in (None, 1):
             continue
         if reference := _CLIENT_REFERENCE.search(json.dumps(group.template)):
+            (variable,) = reference.groups()
             yield Problem(
                 f"spec.clientGroups[{index}].clientsPerPod",
-                f"{group.clients_per_pod}, but the template refers to {reference[1]}, so all clients of a pod would "
+                f"{group.clients_per_pod}, but the template refers to {variable}, so all clients of a pod would "
                 "get the data of its first one; mount the data of all clients and let your trainer choose by "
                 "context.index, or remove clientsPerPod",
             )
@@ -194,7 +198,8 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
         if message := url_problem(location):
             yield Problem(field, message)
     yield from training_problems(spec)
-    if strategies is not None and spec.strategy.name not in strategies and not module_of(spec.strategy.name):
+    has_custom_algorithm = bool(module_of(spec.strategy.name))  # named as module:Class
+    if strategies is not None and spec.strategy.name not in strategies and not has_custom_algorithm:
         yield not_built_in("spec.strategy.name", spec.strategy.name, strategies)
         if "." in spec.strategy.name:
             yield Problem("spec.strategy.name", "has a dot; name a class of your own as module:Class")

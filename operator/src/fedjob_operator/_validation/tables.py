@@ -1,8 +1,8 @@
 """Check that a job's model, algorithm and data go together.
 
 `table_problems` runs before a job is accepted, and when the command line drafts one. It combines the rules of the job's
-workload with those that follow from the traits of model and algorithm. The data of external groups are not checked:
-each site's policy says what they are.
+workload, such as boosted trees, with those that follow from traits: the facts that models and algorithms declare about
+themselves. The data of external groups are not checked: each site's policy says what they are.
 """
 
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         return  # the other rules would only repeat it
     yield from rules_of(spec).setting_problems(spec)
     yield from _missing_tables(spec)
-    yield from dict.fromkeys(_unreadable_data(spec))
+    yield from dict.fromkeys(_unreadable_data(spec))  # groups that share spec.data have the same problem
     if wrong_traits := list(declaration_problems(spec)):
         yield from wrong_traits
     else:
@@ -46,7 +46,7 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def _strategy_mismatch(spec: FederatedJobSpec) -> str | None:
-    """Return a message if a model that brings its algorithm has another strategy, or such an algorithm lacks it."""
+    """Return a message if a model and an algorithm that work only with each other are not used together."""
     strategy = spec.strategy.name
     algorithm = built_in_model(spec).algorithm
     if algorithm and strategy not in (algorithm, DEFAULT_STRATEGY):
@@ -71,14 +71,15 @@ def _missing_tables(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 def _unreadable_data(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the groups that have images or texts, if the built-in model reads neither."""
-    if built_in_model(spec).data_set is not None:
+    reads_images_or_texts = built_in_model(spec).data_set is not None
+    if reads_images_or_texts:
         return
     for index, group in enumerate(spec.client_groups):
         data_set = built_in_data(spec, group)
         if group.external or data_set not in (IMAGES, TEXTS):
             continue
         readers = [name for name, model in MODEL_TRAITS.items() if model.data_set == data_set]
-        readers.sort(key=lambda name: MODEL_TRAITS[name].generates_text)
+        readers.sort(key=lambda name: MODEL_TRAITS[name].generates_text)  # suggest classifiers first
         remedy = f"use the model {' or '.join(readers)}" if readers else "use a trainer of your own"
         message = f"the model {spec.model.name} cannot read {data_set}; {remedy}"
         yield Problem(f"{data_name_path(index, group)}.name", message)

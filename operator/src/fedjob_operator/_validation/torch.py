@@ -25,7 +25,8 @@ def torch_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def _why_ignored(spec: FederatedJobSpec) -> str | None:
-    if built_in_model_name(spec) is not None and not rules_of(spec).uses_torch:
+    has_built_in_trainer = built_in_model_name(spec) is not None
+    if has_built_in_trainer and not rules_of(spec).uses_torch:
         return f"is for pretrained models and TorchTrainer, not for the model {spec.model.name}"
     if has_flower_app(spec):
         return "does not reach the training loop of a Flower app"

@@ -1,8 +1,12 @@
-"""Refuse the settings that an algorithm's traits rule out. No rule asks for its name.
+"""Refuse the settings that an algorithm's traits rule out, whatever the algorithm is called.
 
 Traits are the facts that an algorithm declares, such as that it trains a model, or needs all sites in each round. Those
 of a user's algorithm are in the manifest, so the operator decides by them without running the user's code. Aggregator
 and clients check them against the class.
+
+An algorithm ``has_site_code`` if the sites compute more for it than a plain update. It ``reads_each_site`` if it needs
+single answers and not only their sum, ``keeps_memory`` if clients keep arrays between rounds, and ``has_queries`` if it
+asks all sites several times within a round.
 
 Each `Rule` in the two tables has a condition on the traits, the fields that it then refuses, and the message.
 `broken_rules` applies a table before a job is accepted.
@@ -64,7 +68,7 @@ def _groups(path: str, is_set: Callable[[FederatedJobSpec, ClientGroup], object]
 
 
 def _partial_participation(spec: FederatedJobSpec) -> list[str]:
-    """Return the first field that leaves clients out; the others default to it."""
+    """Return the first field that lets a round do without some clients. Later ones may only have inherited that."""
     counts = {
         "spec.clientGroups": num_clients(spec),
         "spec.roundPolicy.clientsPerRound": clients_per_round(spec),
@@ -89,11 +93,24 @@ def _prepares_rows(spec: FederatedJobSpec) -> bool:
     """Return whether the job's model would make the sites hold out rows of their tables, or drop some."""
     has_table = any(group.external or reads_table(spec, group) for group in spec.client_groups)
     model = built_in_model(spec)
-    return has_table and model.outcome is not Outcome.NONE and not model.algorithm
+    has_own_algorithm = bool(model.algorithm)
+    return has_table and model.outcome is not Outcome.NONE and not has_own_algorithm
 
 
 def _has_adapter(group: ClientGroup, *modules: str) -> bool:
-    return (group.trainer or "").partition(":")[0] in modules
+    """Return whether a group's trainer, named as ``module:Class``, is from one of these modules."""
+    module, _, _ = (group.trainer or "").partition(":")
+    return module in modules
+
+
+def _has_server_app(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a Flower ServerApp directs a group. Only such a run has the model parameter ``stage``."""
+    return _has_adapter(group, FLOWER_PACKAGE) and "stage" in spec.model.parameters
+
+
+def _lacks_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a group certainly has no table. The data of custom trainers and external sites are unknown."""
+    return not (group.trainer or group.external or reads_table(spec, group))
 
 
 PRIVACY_RULES: Final = (
@@ -116,7 +133,7 @@ PRIVACY_RULES: Final = (
 TRAINING_RULES: Final = (
     Rule(
         lambda traits: not traits.trains,
-        _groups(".data", lambda spec, group: not (group.trainer or group.external or reads_table(spec, group))),
+        _groups(".data", _lacks_table),
         "needs the data set table; set spec.data.name to table",
     ),
     Rule(
@@ -192,9 +209,7 @@ TRAINING_RULES: Final = (
     ),
     Rule(
         lambda traits: traits.has_site_code,
-        _groups(
-            ".trainer", lambda spec, group: _has_adapter(group, FLOWER_PACKAGE) and "stage" in spec.model.parameters
-        ),
+        _groups(".trainer", _has_server_app),
         "cannot be directed by a ServerApp; run the app as a manifest, from `fedjob init --flower`",
     ),
 )
@@ -222,7 +237,8 @@ def declaration_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     path = "spec.strategy.traits"
     if spec.strategy.traits is not None and spec.strategy.name in STRATEGIES:
         yield Problem(path, f"are only for your own algorithm, but {spec.strategy.name} is built in; remove them")
+    declared = dict(traits(spec))
     for values in CONTRADICTIONS:
-        if values.items() <= dict(traits(spec)).items():
+        if all(declared[name] == value for name, value in values.items()):
             both = " and ".join(f"{to_camel(name)}: {str(value).lower()}" for name, value in values.items())
             yield Problem(path, f"{both} contradict each other; correct the traits of the class")

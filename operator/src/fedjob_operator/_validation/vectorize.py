@@ -15,6 +15,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODELS
 
 DENSE_MODELS: Final = ("linear", "logistic", "mlp", "poisson", "softmax")
+"""The built-in models that have only fully connected layers, and can be trained for several clients at once."""
 
 
 def vectorize_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -25,15 +26,15 @@ def vectorize_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 def obstacle(spec: FederatedJobSpec) -> str | None:
     """Return why a job cannot have the setting, if its manifest shows that."""
-    if refusal := strategy_rules_of(spec).refused_settings.get("vectorize"):
+    if refusal := strategy_rules_of(spec).refused_settings.get("vectorize"):  # a workload's own reason
         return refusal
     name = built_in_model_name(spec)
-    declared = traits(spec)
+    algorithm = traits(spec)
     if name in MODELS and name not in DENSE_MODELS:
         return f"works with the built-in models {', '.join(DENSE_MODELS)}, but not with {name}"
-    if not declared.trains:
+    if not algorithm.trains:
         return f"{spec.strategy.name} trains nothing at the sites"
-    if declared.has_queries:
+    if algorithm.has_queries:
         return f"does not work with {spec.strategy.name}, which has queries within a round"
     if has_flower_app(spec):
         return "does not reach the training loop of a Flower app"

@@ -2,6 +2,9 @@
 
 The claim of an aggregator's volume has an annotation, its record, with the spec of the job that wrote the rounds. The
 Kubernetes adapter calls `mismatch` before it gives such a claim to a new job.
+
+If the record lacks the spec, a user can vouch with another annotation that it is the same. A job with ``readOnly`` adds
+no rounds, so only its privacy settings have to fit.
 """
 
 from fedjob_operator._api.resolve import client_privacy
@@ -27,8 +30,9 @@ def mismatch(job: FederatedJob, claim: Document, record: VolumeRecord) -> str | 
             return None
         command = f"kubectl annotate pvc {name} -n {record.namespace} {VOUCHED_ANNOTATION}={job.metadata.name}"
         return f"claim {name} does not record its spec; if this job has the same one, run `{command}`"
-    if problems := immutable_changes(_with_free_fields(record.spec, job.spec), job.spec, layout=record.layout):
-        return f"claim {name} is from a job with another spec: {shortened(problems, 3, '; ')}"
+    old_spec = _with_free_fields(record.spec, job.spec)
+    if problems := immutable_changes(old_spec, job.spec, layout=record.layout):
+        return f"claim {name} is from a job with another spec: {shortened(problems, most=3, separator='; ')}"
     return None
 
 
@@ -38,15 +42,19 @@ def _other_privacy(spec: FederatedJobSpec, record: VolumeRecord) -> str | None:
     if recorded == digest_of_privacy(spec):
         return None
     if spec.aggregator.storage.read_only:
-        if client_privacy(spec) is None:  # a reader may claim less protection than the models had, but no other
+        # A job that only reads may state no protection at all. It must not state one that the models did not have.
+        if client_privacy(spec) is None:
             return None
-    elif record.spec is not None:  # the comparison of the whole specs names the fields
+    elif record.spec is not None:  # `mismatch` then compares the whole specs, and names the fields that differ
         return None
     return "another spec.privacy" if recorded else "no spec.privacy"
 
 
 def _with_free_fields(old: FederatedJobSpec, new: FederatedJobSpec) -> FederatedJobSpec:
-    """Return the old spec as that of a suspended job, with the new values of the fields that affect no result."""
+    """Return the old spec with the new values of the fields that affect no result.
+
+    It is marked as suspended, so that the new job may also change whatever a suspended job may.
+    """
     update: dict[str, object] = {
         "suspend": True,
         "managed_by": new.managed_by,

@@ -2,6 +2,10 @@
 
 Pods are created under deterministic names, and all HTTP calls are idempotent by protocol, so performing an action twice
 is harmless. An action is not started while another one with the same key is running.
+
+Keys tell programs apart by incarnation, the identity of one run of a program. A term is a number that increases when
+another operator or another leading aggregator takes over. A member is a client that a site starts itself, and calls to
+it go through an aggregator. A host is a pod with several clients. The hub is the server of a federation of sites.
 """
 
 from dataclasses import dataclass, field
@@ -31,7 +35,7 @@ class _Keyed:
     """Base of all actions."""
 
     KEY: ClassVar[str]
-    """Format of the key: kind of the action, and the attributes that distinguish it from others of its kind."""
+    """Format of the key: the kind of action, and the attributes that tell it from others. ``{0}`` is the action."""
 
     @property
     def key(self) -> str:
@@ -114,9 +118,11 @@ class Call(_Keyed):
 
     @property
     def holder(self) -> str:
-        """Name in credentials of the pod that is called, which is an aggregator's for a member."""
+        """Name under which the called pod has its credential. For a member, the aggregator that relays is called."""
         pod = self.pod
-        return pod_holder(pod.role, pod.index) if pod.relay is None else pod_holder(PodRole.AGGREGATOR, pod.relay)
+        if pod.relay is not None:
+            return pod_holder(PodRole.AGGREGATOR, pod.relay)
+        return pod_holder(pod.role, pod.index)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,7 +179,8 @@ class ListReplaced(Call):
     @property
     @override
     def key(self) -> str:
-        return self.KEY.format(self) + "/urgent" * self.is_urgent
+        key = self.KEY.format(self)
+        return f"{key}/urgent" if self.is_urgent else key
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -203,11 +210,11 @@ class WatchRound(Call):
     settled: int | None = None
     """Return also when the number of participants that have reported or failed differs from this one."""
     phase: str = ""
-    """The state of a secure sum that was seen last, in which the call waits as well."""
+    """With secure aggregation: the round's state as last seen, such as Masking. Each state has its own watch."""
 
 
 class ClientApi(StrEnum):
-    """The routes at which a pod takes steps."""
+    """The routes at which a pod takes tasks: ``/v1/steps``, or those that clients and hosts had in release 0.2.0."""
 
     STEPS = "Steps"
     RELEASED_CLIENT = "ReleasedClient"
@@ -226,7 +233,7 @@ class StartTask(Call):
     @override
     def key(self) -> str:
         target = self.task.destination
-        assert target is not None  # a round
+        assert target is not None  # the task of a round always says where to upload
         return task_key(self.pod, self.round, target.term, target.attempt, target.boot_id)
 
 
@@ -309,12 +316,13 @@ class Announce(_Keyed):
     KEY = "announce"
     term: int
     analysis: JobScope
+    """All that the job may ask of a site, which each site has to approve."""
     state: JobState
     message: str = ""
     aggregator: str | None = None
-    """URL of the one that leads, or serves the model of a complete job."""
+    """URL of the aggregator that leads, or that serves the model of a complete job."""
     seen: str | None = field(default=None, compare=False)
-    """Tag of the last answer, if the call is to wait for another."""
+    """Tag of the hub's last answer. With it, the call is a long poll that waits for a different answer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,8 @@
 """Decide whether the clients of a job get claims for their state, and warn if that is at risk or was lost.
 
 A client's state is what it keeps between rounds, such as personal layers or Scaffold's arrays. With secure aggregation
-it also keeps its update, which must not change once the sum is sealed. The builder of pods asks about the
-PersistentVolumeClaims, and the warnings go into the status after each round.
+it also keeps its update, which must not change once the sum is sealed: once its parties and their inputs are fixed.
+The builder of pods asks about the PersistentVolumeClaims, and the warnings go into the status after each round.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,12 +30,16 @@ def wants_state_claims(spec: FederatedJobSpec) -> bool:
     if spec.client_state is not None:
         return spec.client_state.persistent
     needs_claims = traits(spec).keeps_memory or bool(spec.training.local_baseline)
-    return needs_claims or (bool(spec.model.exclude) and _can_provision(spec))
+    has_personal_layers = bool(spec.model.exclude)
+    return needs_claims or (has_personal_layers and _can_provision(spec))
 
 
 def has_state_claims(job: FederatedJob) -> bool:
     """Return whether the clients of an accepted job get claims, for their state or for sealed updates."""
-    return wants_state_claims(job.spec) or (job.spec.client_state is None and bool(job.status.keeps_sealed_updates))
+    if wants_state_claims(job.spec):
+        return True
+    has_opted_out = job.spec.client_state is not None
+    return not has_opted_out and bool(job.status.keeps_sealed_updates)
 
 
 def keeps_sealed_updates(spec: FederatedJobSpec) -> bool:
@@ -44,7 +48,7 @@ def keeps_sealed_updates(spec: FederatedJobSpec) -> bool:
 
 
 def _can_provision(spec: FederatedJobSpec) -> bool:
-    """Return false for a job that brings the aggregator's claim, since its cluster may provision none."""
+    """Return whether new claims are likely to get volumes. A job that brings its own claim may lack a provisioner."""
     storage = spec.aggregator.storage
     return storage.claim_name is None or storage.storage_class_name is not None
 
@@ -92,11 +96,9 @@ def _risks_sealed_updates(job: FederatedJob) -> bool:
     """Return whether a party on a cluster has only the scratch space of its pod."""
     spec = job.spec
     is_on_cluster = job.status.images is not None
-    if (
-        not (is_on_cluster and is_secure(spec))
-        or has_state_claims(job)
-        or differential(spec.privacy, PrivacyUnit.RECORD)
-    ):
+    if not is_on_cluster or not is_secure(spec):
+        return False
+    if has_state_claims(job) or differential(spec.privacy, PrivacyUnit.RECORD):  # both give each client a claim
         return False
     return not all(group.external or _brings_volume(group) for group in spec.client_groups)
 
@@ -106,10 +108,12 @@ def _brings_volume(group: ClientGroup) -> bool:
     pod = as_object(as_object(group.template).get("spec"))
     lasting = {str(as_object(claim.get("metadata")).get("name")) for claim in group.volume_claim_templates}
     for volume in entries(pod.get("volumes")):
-        if volume.keys() - {"name", "emptyDir", "ephemeral"}:
+        lasting_sources = volume.keys() - {"name", "emptyDir", "ephemeral"}
+        if lasting_sources:
             lasting.add(str(volume.get("name")))
     if STATE_VOLUME in lasting:
         return True
+    # Otherwise the state folder has to lie below the mount of a lasting volume.
     containers = entries(pod.get("containers"))
     client = next((container for container in containers if container.get("name") == "client"), {})
     variables = {str(variable.get("name")): variable.get("value") for variable in entries(client.get("env"))}

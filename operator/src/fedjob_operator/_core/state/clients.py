@@ -1,8 +1,8 @@
 """The clients of a job: their groups, indices and names.
 
 Each client has an index, and ``status.layout`` gives each group a fixed range of them. A member is a client that a site
-starts itself. A host is a pod with several consecutive clients, and has the index of its first. The decision, the
-builder of pods and the command line all look these up here.
+starts itself, and the spec calls a group of members ``external``. A host is a pod with several consecutive clients, and
+has the index of its first. The decision, the builder of pods and the command line all look these up here.
 """
 
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._messages.registration import ExternalGroup, ExternalGroups
 
 PodSlot = tuple[PodRole, int]
-"""Role and index of a pod. Successive pods of a slot differ in their ordinal."""
+"""Role and index of a pod. Successive pods of a slot differ in their ordinal, the last number in their names."""
 
 
 def needs_evaluator(job: FederatedJob) -> bool:
@@ -75,7 +75,7 @@ def external_groups(job: FederatedJob) -> ExternalGroups | None:
 
 
 def has_external(job: FederatedJob) -> bool:
-    """Return whether clients of a job register themselves."""
+    """Return whether a job has a group of members."""
     return any(group.external is not None for group in job.spec.client_groups)
 
 
@@ -92,7 +92,10 @@ def client_indices(layout: tuple[LayoutEntry, ...]) -> range:
 
 
 def wanted_clients(job: FederatedJob) -> dict[int, ClientGroup]:
-    """Return the indices that the spec declares now, in order and with their groups, without refused late joiners."""
+    """Return the clients that the spec asks for at present, in order and with their groups.
+
+    With ``lateJoiners: Refuse``, those that were not ready when the job started are left out.
+    """
     late = frozenset(job.status.clients.late_indices)
     return {
         index: group
@@ -104,7 +107,9 @@ def wanted_clients(job: FederatedJob) -> dict[int, ClientGroup]:
 
 def clients_per_pod(group: ClientGroup) -> int:
     """Return the number of clients that share a pod of a group."""
-    return 1 if group.external is not None else group.clients_per_pod or 1
+    if group.external is not None:
+        return 1
+    return group.clients_per_pod or 1
 
 
 def pod_clients(job: FederatedJob, index: int) -> range:
@@ -116,7 +121,8 @@ def pod_clients(job: FederatedJob, index: int) -> range:
     for entry, group in groups_of(job):
         if entry.first <= index < entry.first + entry.count:
             size = clients_per_pod(group)
-            first = index - (index - entry.first) % size
+            position_in_pod = (index - entry.first) % size
+            first = index - position_in_pod
             return range(first, min(first + size, entry.first + entry.count))
     raise LookupError(f"no client group has index {index}")
 

@@ -63,17 +63,21 @@ TRANSITIONS: Final = MappingProxyType(
 def is_progress_only(before: FederatedJobStatus, after: FederatedJobStatus) -> bool:
     """Return whether two statuses differ only in details whose write may be delayed.
 
-    Intents, terms, phases and whether a condition holds are not details: decisions depend on them.
+    The current attempt, the operator's term, the phase and whether a condition holds are not details, since decisions
+    depend on them.
     """
     return _without_details(before) == _without_details(after)
 
 
 def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status without the fields that only inform the user."""
     leader = status.aggregator
     current = status.current_round
     if current is not None:
         state = IntentState.OPEN if current.state is IntentState.EVALUATING else current.state
-        turns = current.turns if current.turns and current.turns.skipped else None
+        # Of clients that take turns at getting a pod, only the decision to skip some has to be stored at once.
+        has_skipped_clients = current.turns is not None and bool(current.turns.skipped)
+        turns = current.turns if has_skipped_clients else None
         current = current.model_copy(update={"reported": 0, "state": state, "turns": turns})
     update = {
         "reason": None,
@@ -170,7 +174,7 @@ def derive_phase(status: FederatedJobStatus) -> Phase:
         return Phase.FAILED if status.holds(ConditionType.FAILED) else Phase.COMPLETE
     if is_suspended(status):
         return Phase.SUSPENDED if status.holds(ConditionType.SUSPENDED) else Phase.SUSPENDING
-    if not status.layout:
+    if not status.layout:  # the clients get their indices when the job is accepted
         return Phase.PENDING
     progressing = status.condition(ConditionType.PROGRESSING)
     reason = progressing.reason if progressing else None
@@ -199,37 +203,44 @@ def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition |
     kinds = (ConditionType.AGGREGATOR_READY, ConditionType.CLIENTS_READY)
     unmet = [status.condition(kind) for kind in kinds if not status.holds(kind)]
     unready = [condition for condition in unmet if condition is not None]
-    specific = [condition for condition in unready if condition.reason not in UNREADY]
+    with_known_cause = [condition for condition in unready if condition.reason not in UNREADY]
     if phase is not Phase.STARTING:
         # Clients that are missing for no known reason are explained by Progressing.
         unready = [condition for condition in unready if condition.type == ConditionType.AGGREGATOR_READY]
-    return next(iter((*specific, *unready)), progressing)
+    if with_known_cause:
+        return with_known_cause[0]
+    return unready[0] if unready else progressing
 
 
 def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condition: Condition) -> str:
     """Return the message of the decisive condition; a running job also reports problems with its clients."""
-    clients = status.condition(ConditionType.CLIENTS_READY)
-    warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
-    if phase is Phase.RUNNING and clients and clients is not condition and clients.reason in warnings:
-        return f"{condition.message}; {clients.message}"
-    use = status.condition(ConditionType.GPUS_USED)
-    if phase is Phase.RUNNING and use and use.reason == Reason.GPU_UNUSED:
-        return f"{condition.message}; {use.message}"[:MAX_MESSAGE]
+    if phase is Phase.RUNNING:
+        clients = status.condition(ConditionType.CLIENTS_READY)
+        warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
+        is_already_shown = clients is condition
+        if clients and clients.reason in warnings and not is_already_shown:
+            return f"{condition.message}; {clients.message}"
+        gpu_use = status.condition(ConditionType.GPUS_USED)
+        if gpu_use and gpu_use.reason == Reason.GPU_UNUSED:
+            return f"{condition.message}; {gpu_use.message}"[:MAX_MESSAGE]
     lacks_clients = phase is Phase.WAITING_FOR_CLIENTS and condition.reason not in BEFORE_PODS
     if lacks_clients and (remedy := quorum_remedy(job, status.clients.ready)):
-        return f"{condition.message[: MAX_MESSAGE - len(remedy) - 2]}; {remedy}"
+        room = MAX_MESSAGE - len(remedy) - len("; ")
+        return f"{condition.message[:room]}; {remedy}"
     return condition.message
 
 
 def _metric_text(job: FederatedJob, status: FederatedJobStatus) -> str:
     """Return the objective's metric, or the first one there is."""
+    if not status.metrics:
+        return ""
     wanted = job.spec.objective.metric if job.spec.objective else "accuracy"
-    metric = next((item for item in status.metrics if item.name == wanted), next(iter(status.metrics), None))
-    return f"{metric.name} {metric.value:.4f}" if metric else ""
+    metric = next((item for item in status.metrics if item.name == wanted), status.metrics[0])
+    return f"{metric.name} {metric.value:.4f}"
 
 
 def failed(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> Step:
-    """Return the step that fails the job, which replaces no pod any more."""
+    """Return the step that fails the job. Its pods are not replaced, so the message must not promise that."""
     message = message.replace(f" ({TO_BE_REPLACED})", "")
     return Step(status=finish(status, failed=True, reason=reason, message=message, now=context.now))
 
@@ -245,14 +256,14 @@ def progressing(
 
 
 def num_available(context: Context) -> int:
-    """Return the number of clients that are ready, or with on-demand pods that are not lost."""
+    """Return the number of ready clients. If clients get pods only when selected, all count that are not lost."""
     if has_on_demand_pods(context.spec):
         return len(context.pods.wanted) - len(context.pods.lost)
     return len(context.pods.ready)
 
 
 def refusing_members(context: Context) -> dict[int, Cause]:
-    """Return the members that keep refusing the job, with their reason."""
+    """Return the members, the clients that sites start themselves, that keep refusing the job, with their reason."""
     pods = context.pods
     patience = max(context.platform.patience, UNREACHABLE_AFTER)
     return {
@@ -284,9 +295,15 @@ def missing_clients(context: Context) -> str:
     """Return a message about up to three clients that are not ready, starting with reasons that can be fixed."""
     pods = context.pods
     until = context.pods.released_until
-    problems = [(index, problem) for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT]
-    problems.sort(key=lambda item: (not item[1].is_actionable, item[1].message in ORDINARY, item[0]))
-    parts = [shortened([f"{pod_title(context.job, index)}: {problem.message}" for index, problem in problems], 3, "; ")]
+    problems = {index: problem for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT}
+
+    def rank(index: int) -> tuple[bool, bool, int]:
+        problem = problems[index]
+        is_healthy = problem.message in ORDINARY
+        return not problem.is_actionable, is_healthy, index
+
+    lines = [f"{pod_title(context.job, index)}: {problems[index].message}" for index in sorted(problems, key=rank)]
+    parts = [shortened(lines, most=3, separator="; ")]
     if until is not None:
         when = "a lost client is replaced" if until == END_OF_TIME else f"{until:%Y-%m-%dT%H:%M:%SZ}"
         parts.append(f"the pods of the others are released until {when}")
@@ -295,7 +312,7 @@ def missing_clients(context: Context) -> str:
 
 def without_pods(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> FederatedJobStatus:
     """Return the status of a job whose pods are all released."""
-    status = with_counts(context, status, {"ready": 0, "lost": 0, "lost_indices": ()}, None)
+    status = with_counts(context, status, clients={"ready": 0, "lost": 0, "lost_indices": ()}, aggregator=None)
     for kind in (ConditionType.CLIENTS_READY, ConditionType.AGGREGATOR_READY):
         status = set_condition(status, kind, reason, message, holds=False, now=context.now)
     return status
@@ -323,12 +340,15 @@ def aggregator_status(job: FederatedJob, pod: PodView | None) -> AggregatorStatu
 
 def unanswered_call(context: Context, aggregator: PodView) -> CallFailure | None:
     """Return the failure of a call to an aggregator that has had no answer for a while, if there is one."""
-    state = ReadState(pod=aggregator).key
+    read_state_key = ReadState(pod=aggregator).key
     for key, failure in context.seen.failures.items():
-        if key.startswith(("failure/", "replaced/")):  # may not be repeated, so no answer would follow
+        # `ReportFailure` and `ListReplaced` may never be repeated, so their failures could outlast the outage.
+        may_be_stale = key.startswith(("failure/", "replaced/"))
+        if may_be_stale or failure.incarnation != aggregator.incarnation:
             continue
-        # A refusal is an answer, and reported with the round; the state is refused for none of the round's reasons.
-        is_unanswered = failure.incarnation == aggregator.incarnation and (failure.code is None or key == state)
+        # An error code is an answer, which is reported with the round. A refusal to tell the state belongs to no
+        # round, so it counts here.
+        is_unanswered = failure.code is None or key == read_state_key
         if is_unanswered and context.now - failure.since >= UNREACHABLE_AFTER:
             return failure
     return None

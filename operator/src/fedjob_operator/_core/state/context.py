@@ -3,6 +3,10 @@
 The operator decides on a job in passes. Each pass creates one `Context`: the job, the observed state, the time, the
 operator's settings (`Platform`), and later the plan for the pods (`PodPlan`). A part returns a `Step`: the new status,
 the actions to perform, and when to decide again.
+
+A slot is a role and an index, such as client 3. A member is a client that a site starts itself, and a host is a pod
+with several clients. On-demand pods exist only while their clients have work. Of several aggregators, one is the leader
+and the others are standbys; each election raises the job's term. An incarnation, or boot, is one run of a program.
 """
 
 from collections.abc import Mapping
@@ -32,14 +36,14 @@ class PodPlan:
     slots: frozenset[PodSlot] = frozenset()
     """Slots that have, or get, a pod now."""
     not_ready: Mapping[PodSlot, NotReady] = field(default_factory=dict)
-    """Reasons why pods are not ready that the job waits for."""
+    """For each pod that the job waits for, the reason why it is not ready."""
     aggregator: PodView | None = None
     """Newest pod of the aggregator; with standbys, of the elected leader."""
     aggregators: Mapping[int, PodView] = field(default_factory=dict)
     """Newest pod of each aggregator."""
     evaluator: SlotState | None = None
     wanted: tuple[int, ...] = ()
-    """`wanted_clients` of the job."""
+    """The clients that the spec asks for at present."""
     clients: Mapping[int, PodView] = field(default_factory=dict)
     """Newest pod of each client. That of a host has the index of its first client."""
     ready: frozenset[int] = frozenset()
@@ -131,7 +135,7 @@ class Context:
 
     @property
     def leader(self) -> PodView:
-        """The pod of the aggregator that runs the rounds, which exists where `state` is known."""
+        """The pod of the aggregator that runs the rounds. Use it only if `state` is not ``None``."""
         assert self.aggregator is not None
         return self.aggregator
 
@@ -143,27 +147,33 @@ class Context:
     @property
     def state(self) -> AggregatorState | None:
         """State of the running aggregator; with standbys, of the leader once it leads in the current term."""
-        seen = self.seen.replicas.get(self.aggregator.incarnation) if self.aggregator else None
-        if seen is None or (self.has_standbys and not _is_leading(seen.state, self.status)):
+        answers = self.seen.replicas.get(self.aggregator.incarnation) if self.aggregator else None
+        if answers is None:
             return None
-        return seen.state
+        if self.has_standbys and not _is_leading(answers.state, self.status):
+            return None
+        return answers.state
 
     def last_answers(self) -> tuple[AggregatorState | None, RoundView | None]:
-        """Return state and round of the aggregator or leader as last reported in one boot, ready or not."""
-        newest = newest_aggregator(self.job, self.seen.pods)
-        known = self.status.aggregator
-        incarnation = newest.incarnation if newest else None
+        """Return the state and the round that the leading aggregator reported last, even if it is not ready now.
+
+        The round is ``None`` if the aggregator has restarted between the two answers.
+        """
         if self.has_standbys:
-            incarnation = known.uid if known else None
-        seen = self.seen.replicas.get(incarnation or "")
-        if seen is None:
+            elected = self.status.aggregator
+            incarnation = elected.uid if elected else None
+        else:
+            newest = newest_aggregator(self.job, self.seen.pods)
+            incarnation = newest.incarnation if newest else None
+        answers = self.seen.replicas.get(incarnation or "")
+        if answers is None:
             return None, None
-        if seen.round is None or seen.round.boot_id != seen.state.boot_id:
-            return seen.state, None
-        return seen.state, seen.round
+        if answers.round is None or answers.round.boot_id != answers.state.boot_id:
+            return answers.state, None
+        return answers.state, answers.round
 
     def view(self, round_number: int) -> RoundView | None:
-        """Return the newest view of a round from the running aggregator."""
+        """Return the running aggregator's last answer about a round; ``None`` if that was about another round."""
         _, view = self.last_answers()
         return view if self.state and view and view.round == round_number else None
 
@@ -176,8 +186,8 @@ class Context:
 def _is_leading(state: AggregatorState, status: FederatedJobStatus) -> bool:
     """Return whether an aggregator leads in the term of the status, in the boot that was elected."""
     replica = state.replica
-    known = status.aggregator
-    if replica is None or known is None or state.boot_id != known.boot_id:
+    elected = status.aggregator
+    if replica is None or elected is None or state.boot_id != elected.boot_id:
         return False
     return replica.role is ReplicaRole.LEADER and replica.term == status.term
 

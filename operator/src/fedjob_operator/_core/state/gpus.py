@@ -30,36 +30,47 @@ GPU_RESOURCE: Final = "nvidia.com/gpu"
 """The extended resource that ``gpus`` is short for."""
 _VENDOR: Final = "nvidia.com"
 """All its extended resources belong to GPUs: ``gpu``, ``gpu.shared``, ``mig-1g.5gb``."""
-_AMOUNT: Final = re.compile(r"mem|core|priority|tiles")
+_SHARE_OF_DEVICE: Final = re.compile(r"mem|core|priority|tiles")
 """Part of the names of resources that measure a share of a device, such as ``nvidia.com/gpumem``."""
-_NAME: Final = re.compile(r"[\w.-]+/[\w.-]*\w")
+_RESOURCE_NAME: Final = re.compile(r"[\w.-]+/[\w.-]*\w")
 
 
 def is_gpu(resource: str) -> bool:
     """Return whether an extended resource, such as ``amd.com/gpu``, counts GPUs or slices, not memory or cores."""
-    return _belongs_to_gpu(resource) and not _AMOUNT.search(resource.partition("/")[2])
+    _, _, name = resource.partition("/")
+    return _belongs_to_gpu(resource) and not _SHARE_OF_DEVICE.search(name)
 
 
 def _belongs_to_gpu(resource: str) -> bool:
     domain, _, name = resource.partition("/")
-    return bool(name) and (domain == _VENDOR or "gpu" in re.split(r"[.-]", domain) or "gpu" in re.split(r"[.-]", name))
+    if not name:
+        return False
+    words = re.split(r"[.-]", domain) + re.split(r"[.-]", name)
+    return domain == _VENDOR or "gpu" in words
 
 
 def names_gpu(message: str) -> bool:
     """Return whether a message of a scheduler or a kubelet names a GPU."""
-    return any(_belongs_to_gpu(resource) for resource in _NAME.findall(message))
+    return any(_belongs_to_gpu(resource) for resource in _RESOURCE_NAME.findall(message))
 
 
 def gpus_of(pod: object) -> int:
-    """Return the number of GPUs that a node counts for a pod or PodTemplateSpec; malformed parts count as none."""
+    """Return the number of GPUs that a node counts for a pod or PodTemplateSpec; malformed parts count as none.
+
+    For each resource, that is the most that its containers need at one time. Init containers run one after the other,
+    and only sidecars among them keep running.
+    """
     spec = as_object(as_object(pod).get("spec"))
     running = Counter[str]()
     peak = Counter[str]()
     for container in entries(spec.get("initContainers")):
-        peak |= running + _limits(container)
-        if container.get("restartPolicy") == "Always":  # other init containers pass their devices on
+        peak |= running + _limits(container)  # the union of Counters takes the maximum
+        is_sidecar = container.get("restartPolicy") == "Always"
+        if is_sidecar:
             running += _limits(container)
-    return (sum(map(_limits, entries(spec.get("containers"))), running) | peak).total()
+    for container in entries(spec.get("containers")):
+        running += _limits(container)
+    return (running | peak).total()
 
 
 def _limits(container: Mapping[str, object]) -> Counter[str]:
@@ -79,7 +90,8 @@ def _gpus(pod: object, kind: str) -> list[tuple[str, str]]:
 
 
 def _count(text: str) -> int:
-    return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else 0
+    is_plain_number = text.isascii() and text.isdigit() and len(text) < 10
+    return int(text) if is_plain_number else 0
 
 
 def count_gpus(context: Context) -> Gpus | None:
@@ -89,8 +101,10 @@ def count_gpus(context: Context) -> Gpus | None:
     held = sum(pod.gpus_held for pod in pods)
     unscheduled = (pod for pod in pods if pod.phase is PodPhase.STARTING and pod.gpus_held == 0)
     waiting = sum(requests.get((pod.role, pod.index), 0) for pod in unscheduled)
-    is_partial = has_on_demand_pods(context.spec)
-    requested = sum(count for slot, count in requests.items() if not is_partial or slot in context.pods.slots)
+    if has_on_demand_pods(context.spec):  # only the clients that have work get a pod
+        requested = sum(count for slot, count in requests.items() if slot in context.pods.slots)
+    else:
+        requested = sum(requests.values())
     return Gpus(requested=requested, held=held, waiting=waiting) if requested or held else None
 
 
@@ -99,7 +113,9 @@ def missing_gpus(context: Context) -> str | None:
     requests = gpu_requests(context)
     blocked = (pod for pod in context.seen.pods if pod.waiting and pod.waiting.reason is Reason.GPU_UNAVAILABLE)
     count = sum(requests.get((pod.role, pod.index), 0) for pod in blocked)
-    return f"{count} GPU{'s are' if count > 1 else ' is'} missing" if count else None
+    if not count:
+        return None
+    return f"{count} GPUs are missing" if count > 1 else f"{count} GPU is missing"
 
 
 def is_on_cpu(info: ClientInfo) -> bool:
@@ -113,14 +129,14 @@ def clients_on_cpu(context: Context) -> str | None:
     pods = context.pods
     infos = context.seen.infos
     requesting = sorted(index for role, index in requests if role is PodRole.CLIENT and index in pods.ready)
-    slow = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
-    if not slow:
+    on_cpu = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
+    if not on_cpu:
         return None
-    return f"requested a GPU but computing on the CPU: client {shortened(slow, 3)}"
+    return f"requested a GPU but computing on the CPU: client {shortened(on_cpu, 3)}"
 
 
 def gpu_requests(context: Context) -> dict[PodSlot, int]:
-    """Return the number of GPUs of each slot that requests any; without containers, none does."""
+    """Return the number of GPUs of each pod that requests any, by role and index. Local processes request none."""
     job = context.job
     if not context.platform.has_containers:
         return {}

@@ -1,11 +1,12 @@
 """The pods and members of a job by role and index, and the reasons why they are not ready.
 
 Each pass of the decision calls `take_inventory`. It gives the state of each slot, such as client 3, with its newest
-pod. The ordinal numbers the successive pods of a slot. A member, which its site starts, is shown as a pod too.
+pod. The ordinal numbers the successive pods of a slot. A member, which its site starts and whose group is ``external``,
+is shown as a pod too.
 
-A pod on an unreachable node may keep running. A second client with the same index is harmless: attempts and terms keep
-the two apart, and both upload the same bytes. Two writers on one volume are not. So the successor of a client starts at
-once, and that of a pod with a volume of its own waits until the cluster confirms that the old pod is gone.
+A pod on an unreachable node may keep running. A second client with the same index is harmless: the aggregator refuses
+outdated uploads, and both compute the same bytes. Two writers on one volume are not. So the successor of a client
+starts at once, and that of a pod with a volume of its own waits until the cluster confirms that the old pod is gone.
 """
 
 from collections import Counter
@@ -49,9 +50,11 @@ from fedjob_protocol.config import Device
 def permanent_reason(failures: Sequence[FailedClient], *, participants: int, needed: int) -> Reason | None:
     """Return the most common permanent reason, if such failures alone make the needed reports impossible."""
     reasons = Counter(Reason(failure.reason) for failure in failures if failure.reason in PERMANENT)
-    if not reasons or participants - reasons.total() >= needed:
+    could_report = participants - reasons.total()
+    if not reasons or could_report >= needed:
         return None
-    return reasons.most_common(1)[0][0]
+    [(reason, _)] = reasons.most_common(1)
+    return reason
 
 
 EVALUATOR: PodSlot = (PodRole.EVALUATOR, 0)
@@ -159,7 +162,7 @@ class SlotState:
     index: int
     pod: PodView | None
     first_ordinal: int
-    """Pods with a lower ordinal do not count."""
+    """Pods with a lower ordinal do not count: they were replaced on purpose, or ended before a fresh start."""
     has_volume: bool
     """True if the slot has a volume, which only one pod may write to."""
     is_blocked: bool
@@ -173,6 +176,7 @@ class SlotState:
     clients: Sequence[int] = ()
     """The wanted clients of a client's slot: its index, or those of a host."""
     tally: Tally = NO_TALLY
+    """The count of its failed pods, if the ordinal does not tell it."""
 
     @property
     def slot(self) -> PodSlot:
@@ -195,13 +199,20 @@ class SlotState:
     @property
     def is_displaced(self) -> bool:
         """True if the cluster has taken a pod of the slot, and that may affect the current attempt."""
+        if self.is_lost:
+            return False
+        if self.tally.disrupted_at is not None:
+            return True
         pod = self.pod
-        is_leaving = pod is not None and (is_excused(pod) or (pod.phase is PodPhase.STOPPING and pod.exit is not None))
-        return not self.is_lost and (is_leaving or self.tally.disrupted_at is not None)
+        if pod is None:
+            return False
+        is_being_evicted = pod.phase is PodPhase.STOPPING and pod.exit is not None
+        return is_being_evicted or is_excused(pod)
 
     def is_first(self, ordinal: int) -> bool:
         """Return whether no program has run before the pod with an ordinal."""
-        return ordinal == (self.tally.ordinal if self.tally.is_unused else 0)
+        refused_by_nodes = self.tally.ordinal if self.tally.is_unused else 0
+        return ordinal == refused_by_nodes
 
     def problem(self, seen: Observed, now: datetime) -> NotReady:
         """Return why the pod is not ready."""
@@ -228,7 +239,7 @@ class SlotState:
                 return NotReady(reason=None, message=BEING_STOPPED)
             case PodPhase.READY if silence := unanswered(FetchInfo(pod=pod), seen, now):
                 return silence
-            case PodPhase.READY if pod.incarnation in seen.infos:
+            case PodPhase.READY if pod.incarnation in seen.infos:  # it has answered, so only a GPU can be missing
                 return NO_GPU
             case _:
                 return NotReady(reason=None, message=STARTING)
@@ -244,7 +255,7 @@ Inventory = Mapping[PodSlot, SlotState]
 
 def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     """Return the state of every slot that the spec declares."""
-    firsts = _first_ordinals(job, seen)
+    first_ordinals = _first_ordinals(job, seen)
     pods = _by_slot(seen.pods)
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
     inventory = {}
@@ -252,20 +263,22 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     has_claims = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
-        first = firsts.get(slot, 0)
+        first = first_ordinals.get(slot, 0)
         existing = (members if is_external else pods).get(slot, [])
         if group is None:
-            has_volume = slot != EVALUATOR
+            has_volume = slot != EVALUATOR  # the other slots without a group are aggregators
         else:
             has_volume = bool(group.volume_claim_templates) or (has_claims and not is_external)
         counted = [pod for pod in existing if pod.ordinal >= first]
-        running = [pod for pod in existing if (pod.phase is not PodPhase.EXITED or pod.lingers) and not pod.has_ended]
+        running = [pod for pod in existing if _may_still_write(pod)]
         is_blocked = has_volume and not counted and len(running) > 0
-        pod = next(reversed(running if is_blocked else counted), None)
+        candidates = running if is_blocked else counted
+        pod = candidates[-1] if candidates else None
         tally = tallies.get(slot, NO_TALLY)
+        role, index = slot
         inventory[slot] = SlotState(
-            role=slot[0],
-            index=slot[1],
+            role=role,
+            index=index,
             pod=pod,
             first_ordinal=first,
             has_volume=has_volume,
@@ -279,6 +292,13 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     return inventory
 
 
+def _may_still_write(pod: PodView) -> bool:
+    """Return whether a container of a pod may be running. In a pod that lingers, one has outlived another."""
+    if pod.has_ended:
+        return False
+    return pod.phase is not PodPhase.EXITED or pod.lingers
+
+
 def _by_slot(pods: Iterable[PodView]) -> dict[PodSlot, list[PodView]]:
     """Return the pods of each slot, oldest first."""
     slots: dict[PodSlot, list[PodView]] = {}
@@ -288,7 +308,11 @@ def _by_slot(pods: Iterable[PodView]) -> dict[PodSlot, list[PodView]]:
 
 
 def _first_ordinals(job: FederatedJob, seen: Observed) -> dict[PodSlot, int]:
-    """Return the first ordinal that counts, for slots where it is not 0."""
+    """Return the first ordinal that counts, for slots where it is not 0.
+
+    A slot starts afresh when its client is replaced, and when the job has released all its pods. If clients get pods
+    only for their rounds, those that are not lost also start afresh in each attempt.
+    """
     replaced = sorted(job.status.clients.replaced, key=lambda entry: entry.first_ordinal)
     firsts = {(PodRole.CLIENT, pod_index(job, entry.index)): entry.first_ordinal for entry in replaced}
     released = job.status.released_at
@@ -299,8 +323,10 @@ def _first_ordinals(job: FederatedJob, seen: Observed) -> dict[PodSlot, int]:
     for pod in seen.pods:
         if pod.phase is not PodPhase.EXITED or pod.role is PodRole.AGGREGATOR:
             continue
-        is_from_before = selected_at is not None and pod.since < selected_at and pod.index not in lost
-        if (released and pod.since <= released) or (pod.role is PodRole.CLIENT and is_from_before):
+        predates_release = released is not None and pod.since <= released
+        predates_attempt = selected_at is not None and pod.since < selected_at
+        is_selectable = pod.role is PodRole.CLIENT and pod.index not in lost
+        if predates_release or (predates_attempt and is_selectable):
             slot = (pod.role, pod.index)
             firsts[slot] = max(firsts.get(slot, 0), pod.ordinal + 1)
     return firsts
@@ -317,9 +343,13 @@ def _is_lost(pod: PodView | None, group: ClientGroup | None, first: int, tally: 
 def _is_ready(pod: PodView, group: ClientGroup | None, seen: Observed) -> bool:
     """Return whether a pod is ready and answered ``/v1/info``, and has a GPU if its group needs one."""
     info = seen.infos.get(pod.incarnation)
-    if pod.phase is not PodPhase.READY or (info is None and pod.role is not PodRole.AGGREGATOR):
+    if pod.phase is not PodPhase.READY:
         return False
-    return group is None or group.device is not Device.GPU or (info is not None and info.backend == "gpu")
+    if info is None and pod.role is not PodRole.AGGREGATOR:
+        return False
+    needs_gpu = group is not None and group.device is Device.GPU
+    has_gpu = info is not None and info.backend == "gpu"
+    return has_gpu or not needs_gpu
 
 
 def _declared_slots(job: FederatedJob) -> dict[PodSlot, tuple[ClientGroup | None, Sequence[int]]]:
@@ -328,13 +358,15 @@ def _declared_slots(job: FederatedJob) -> dict[PodSlot, tuple[ClientGroup | None
         (PodRole.AGGREGATOR, index): (None, ()) for index in range(job.spec.aggregator.replicas)
     }
     slots |= {(PodRole.CLIENT, index): wanted for index, wanted in wanted_pods(job).items()}
-    return slots | {EVALUATOR: (None, ())} if needs_evaluator(job) else slots
+    if needs_evaluator(job):
+        slots[EVALUATOR] = (None, ())
+    return slots
 
 
 def uninformed(job: FederatedJob, seen: Observed) -> list[PodView]:
     """Return the members that are connected, and were not notified that the job is over or continues without them."""
-    there = (pod for pod in member_pods(job, seen) if pod.url and pod.phase is PodPhase.READY)
-    return [pod for pod in there if pod.incarnation not in seen.dismissed]
+    connected = (pod for pod in member_pods(job, seen) if pod.url and pod.phase is PodPhase.READY)
+    return [pod for pod in connected if pod.incarnation not in seen.dismissed]
 
 
 def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
@@ -371,7 +403,7 @@ def _member_problem(pod: PodView | None, seen: Observed, now: datetime) -> NotRe
         return NotReady(reason=None, message=NOT_REGISTERED if seen.members is not None else NOT_LISTED)
     if pod.exit is not None:
         return named(pod.exit.reason, pod.exit.message)
-    if pod.incarnation in seen.infos:
+    if pod.incarnation in seen.infos:  # it has accepted the job, so only a GPU can be missing
         return NO_GPU
     if refusal := refusal_of(pod, seen, now, UNREACHABLE_AFTER):
         return NotReady(reason=refusal.reason, message=refusal.message)
@@ -383,7 +415,7 @@ def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedel
     failure = seen.failures.get(ConfigureClient(pod=member).key)
     if failure is None or failure.code != ErrorCode.BAD_REQUEST or now - failure.since < patience:
         return None
-    code = failure.message.partition(": ")[0]
+    code, _, _ = failure.message.partition(": ")
     return Cause(reason=Reason(code), message=failure.message) if code in PERMANENT else None
 
 
@@ -397,6 +429,6 @@ def clients_in(states: Iterable[SlotState]) -> frozenset[int]:
     return _united(tuple(state.clients for state in states))
 
 
-@lru_cache(maxsize=16)  # each pass asks for the same few sets, which may have 10,000 members
+@lru_cache(maxsize=16)  # each pass asks for the same few sets, which may have 10,000 clients
 def _united(parts: tuple[Sequence[int], ...]) -> frozenset[int]:
     return frozenset(chain.from_iterable(parts))

@@ -1,6 +1,8 @@
 """Observed state of a job's pods and programs: frozen views that adapters create and the decision reads.
 
-A pod runs one program: it is a Kubernetes pod, or a process of ``fedjob run``.
+A pod runs one program: it is a Kubernetes pod, or a process of ``fedjob run``. A host is a pod with several clients.
+A member is a client that a site starts itself. In a secure sum, each pod or member is a party that masks its input, and
+the roster lists the parties. Read `Observed`, at the end, first.
 """
 
 from collections.abc import Mapping
@@ -91,9 +93,10 @@ class Cause:
         return cls(reason=reason, message=report.message) if reason in REPORTED else None
 
     def during(self, termination: str) -> Self:
-        """Return the end of a host with the client that its termination log names."""
+        """Add to the end of a host which client it was working for, if its termination log says so."""
         client = termination.strip().removeprefix(BUSY_WITH)
-        if not (termination.startswith(BUSY_WITH) and client.isascii() and client.isdigit() and len(client) < 10):
+        is_index = client.isascii() and client.isdigit() and len(client) < 10
+        if not termination.startswith(BUSY_WITH) or not is_index:
             return self
         is_killed = self.reason is Reason.OOM_KILLED or self.message.endswith("SIGKILL")
         remedy = f"; if its memory ran out, {MEMORY_REMEDY}" if is_killed else ""
@@ -126,8 +129,8 @@ class PodView:
     url: str | None = None
     """URL of the program, once ready."""
     exit: Cause | None = None
-    """Set once exited; for a program that is restarted in place, the reason of its last exit; while stopping, the
-    disruption that deletes the pod."""
+    """Once exited: the reason. For a program that is restarted in place: the reason of its last exit. While stopping:
+    the disruption that deletes the pod."""
     waiting: Cause | None = None
     """Set while starting, if something blocks the pod."""
     silent_since: datetime | None = None
@@ -262,7 +265,8 @@ class Exchange:
     @classmethod
     def of(cls, task: StepTask) -> Self:
         """Return the exchange that a request belongs to."""
-        question = None if task.masked_attempt else digest_of("question", task.base, task.question)
+        is_secure_sum = bool(task.masked_attempt)
+        question = None if is_secure_sum else digest_of("question", task.base, task.question)
         return cls(purpose=task.purpose, round=task.round, question=question)
 
 
@@ -350,7 +354,7 @@ class Observed:
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> object:
-            """Return a field that a release had."""
+            """Compute a field of older releases from `replies`, for code that still reads it."""
             if name not in ("summaries", "host_summaries", "parties"):
                 raise AttributeError(f"'Observed' object has no attribute {name!r}")
             return moved(__name__, "observed_field")(self, name)
@@ -359,7 +363,8 @@ class Observed:
         """Return the newest evaluations without masks, by index."""
         views: dict[int, EvaluationView] = {}
         for exchange, replies in self.replies.items():
-            if exchange.purpose is not Purpose.EVALUATION or exchange.question is None:
+            is_secure_sum = exchange.question is None
+            if exchange.purpose is not Purpose.EVALUATION or is_secure_sum:
                 continue
             for (sender_role, index), reply in replies.items():
                 if sender_role is not role or reply.task is None or reply.answer is None:
@@ -381,10 +386,13 @@ class Observed:
         return self._evaluations(PodRole.CLIENT)
 
 
+# Code for older releases may pass these fields to `Observed`. Its constructor converts them to `replies`.
 if not TYPE_CHECKING:
     _RELEASED_FIELDS: Final = frozenset({"evaluation", "client_evaluations", "summaries", "host_summaries", "parties"})
 
-    @wraps(_init := Observed.__init__)
+    _init = Observed.__init__
+
+    @wraps(_init)
     def _init_with_released_fields(self: Observed, **fields: Any) -> None:
         if not _RELEASED_FIELDS.isdisjoint(fields):
             fields = moved(__name__, "with_replies")(fields)

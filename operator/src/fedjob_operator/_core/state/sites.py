@@ -29,6 +29,7 @@ MAX_NAMED: Final = 10
 MAX_REASON: Final = 400
 """Characters of a site's reason."""
 GONE: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
+"""Verdicts of sites that will not take part: they have rejected the job, or were removed."""
 
 
 def needs_hub(job: FederatedJob) -> bool:
@@ -91,26 +92,29 @@ def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str,
     """Yield a warning if a round lacks sites, unless the sampling may have left them out."""
     federation = job.status.federation
     present = {item.client for item in record.contributors}
-    if federation is None or not record.round or not present:
+    is_initial_model = record.round == 0
+    if federation is None or is_initial_model or not present:
         return
     is_sampled = clients_per_round(job.spec) < num_clients(job.spec)
-    excused = {site.name for site in federation.sites if is_sampled and site.verdict == Verdict.APPROVED}
-    if absent := [name for name, index in site_indices(job).items() if index not in present and name not in excused]:
+    maybe_not_drawn = {site.name for site in federation.sites if is_sampled and site.verdict == Verdict.APPROVED}
+    absent = [name for name, index in site_indices(job).items() if index not in present and name not in maybe_not_drawn]
+    if absent:
         remedy = "to wait for more sites, raise spec.minClients and spec.roundPolicy.minReports"
         yield "SiteMissing", f"round {record.round} lacks {shortened(absent, MAX_NAMED)}; {remedy}"
 
 
 def active_view(context: Context) -> JobView | None:
-    """Return the hub's last answer, if it is about the analysis in the status and the job is active there."""
+    """Return the hub's last answer, if the job is active there with the settings that the sites are to approve."""
     view = context.seen.hub.job
     federation = context.status.federation
-    return (
-        view if view and federation and (view.state, view.analysis) == (JobState.ACTIVE, federation.analysis) else None
-    )
+    if not view or not federation:
+        return None
+    has_current_settings = view.analysis == federation.analysis
+    return view if view.state == JobState.ACTIVE and has_current_settings else None
 
 
 def hub_outage(context: Context) -> Cause | None:
-    """Return why announcements have been failing for longer than a restart of the hub takes."""
+    """Return why the hub cannot be told the job's state, once that has lasted longer than a restart of the hub."""
     failure = context.seen.failures.get(Announce.KEY)
     return _hub_cause(context, failure) if failure and context.now - failure.since >= RESTART_TIME else None
 
@@ -124,13 +128,19 @@ def _hub_cause(context: Context, failure: CallFailure) -> Cause:
 
 def lacks(sites: Collection[Participation]) -> str:
     """Return what keeps some sites from taking part. Those with the same cause are named together."""
-    names: dict[str, list[str]] = {}
-    has_room = sum(map(len, {site.message for site in sites})) <= MAX_REASON
+    names_by_obstacle: dict[str, list[str]] = {}
+    distinct_reasons = {site.message for site in sites}
+    all_reasons_fit = sum(map(len, distinct_reasons)) <= MAX_REASON
     for site in sites:
-        keeps_reason = has_room or site.verdict in (*GONE, Verdict.REFUSED)
-        if lack := obstacle_of(site if keeps_reason else site.model_copy(update={"message": ""})):
-            names.setdefault(lack, []).append(site.name)
-    # The shortest come first, and the others share the room, since a message is cut at its end.
-    most = max(2 * MAX_REASON // max(len(names), 1), 80)
-    parts = [f"{shortened(names[lack], MAX_NAMED)}: {lack[:most]}" for lack in sorted(names, key=len)]
-    return shortened(parts, MAX_NAMED, "; ")
+        keeps_reason = all_reasons_fit or site.verdict in (*GONE, Verdict.REFUSED)
+        shown = site if keeps_reason else site.model_copy(update={"message": ""})
+        if obstacle := obstacle_of(shown):
+            names_by_obstacle.setdefault(obstacle, []).append(site.name)
+    # The status cuts a long message at its end. So short obstacles come first, and each gets a share of the room.
+    share = 2 * MAX_REASON // max(len(names_by_obstacle), 1)
+    max_length = max(share, 80)
+    parts = []
+    for obstacle in sorted(names_by_obstacle, key=len):
+        names = shortened(names_by_obstacle[obstacle], MAX_NAMED)
+        parts.append(f"{names}: {obstacle[:max_length]}")
+    return shortened(parts, MAX_NAMED, separator="; ")

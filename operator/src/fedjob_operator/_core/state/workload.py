@@ -28,7 +28,10 @@ class StatusRules:
     """The reason that its `result_warnings` have in the status."""
 
     def round_warnings(self, _job: FederatedJob, _record: RoundRecord, /) -> Iterable[tuple[str, str]]:
-        """Return the reason and the message of each warning about a round. The status keeps the first of a reason."""
+        """Return the reason and the message of each warning about a round.
+
+        The status keeps one warning for each reason: the first.
+        """
         return ()
 
     def result_warnings(self, _job: FederatedJob, _record: RoundRecord, _limit: int, /) -> Iterable[JobWarning]:

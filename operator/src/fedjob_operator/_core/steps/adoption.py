@@ -38,7 +38,7 @@ from fedjob_protocol.wire import MAX_SAFE_INTEGER
 MAX_NAMES: Final = 10
 """Maximum number of metrics in a message."""
 MAX_NUMBERS: Final = 4
-"""Maximum number of values of a judgement in the status."""
+"""Maximum number of values that the status shows of a judgement: a strategy's finding against one client's update."""
 
 
 def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
@@ -61,7 +61,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "local_baseline": baseline_after(context.job, status.local_baseline, record),
         "privacy": spent_after(spec, status.privacy, record),
     }
-    if is_due(spec, record.round):
+    is_evaluated_round = is_due(spec, record.round)
+    if is_evaluated_round:
         update["divergence"] = watched(spec, status.divergence, metrics, record.evaluation_problem)
     if metrics:
         update["metrics"] = row.metrics
@@ -69,6 +70,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
             model = BestModel(round=record.round, value=metrics[spec.objective.metric], digest=record.digest)
             if improves(spec, metrics, status.best):
                 update["best"] = model
+            # Early stopping counts its patience from the last gain above minDelta, which may precede the best model.
             if spec.stop and improves(spec, metrics, status.last_improvement, min_delta=spec.stop.min_delta):
                 update["last_improvement"] = model
     return status.model_copy(update=update)
@@ -101,8 +103,10 @@ def _judged_client(judgement: Judgement) -> JudgedClient:
 
 def missing_objective(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
     """Return a message if a complete evaluation lacks the objective's metric."""
-    wanted = spec.objective.metric if spec.objective else None
-    if record.evaluation_problem or not record.metrics or wanted is None or wanted in record.metrics:
+    if spec.objective is None or record.evaluation_problem or not record.metrics:
+        return None
+    wanted = spec.objective.metric
+    if wanted in record.metrics:
         return None
     names = sorted(record.metrics)
     return f"spec.objective.metric is {wanted!r}, but the metrics are {shortened(names, MAX_NAMES)}"

@@ -3,8 +3,8 @@
 Each training spends some epsilon, up to ``maxEpsilon``. The protected unit is either a whole client or one record of
 its data. After each round, the decision copies the spent epsilon from the aggregator's record into the status.
 
-The operator keeps no ledger. The aggregator refuses a round beyond the budget of clients, and a site a training beyond
-that of its records, whatever the status says.
+The operator does not enforce the budget. Whatever the status says, the aggregator refuses a round that would exceed the
+budget of clients, and a site refuses a training that would exceed the budget of its records.
 """
 
 import math
@@ -42,16 +42,16 @@ def too_small(spec: FederatedJobSpec) -> str | None:
     settings = differential(spec.privacy, PrivacyUnit.CLIENT)
     if settings is None:
         return None
-    epsilon = spent(1.0, settings.noise_multiplier, 1, settings.delta)
+    epsilon = spent(sampling_rate=1.0, noise_multiplier=settings.noise_multiplier, steps=1, delta=settings.delta)
     if epsilon <= settings.max_epsilon:
         return None
-    needed = noise_for(1.0, 1, settings.delta, settings.max_epsilon)
+    needed = noise_for(sampling_rate=1.0, steps=1, delta=settings.delta, epsilon=settings.max_epsilon)
     remedy = f"raise that, or noiseMultiplier to at least {needed:g}" if math.isfinite(needed) else "raise that"
     return f"one round spends epsilon {rounded_up(epsilon)}, but maxEpsilon is {settings.max_epsilon:g}; {remedy}"
 
 
 def spent_after(spec: FederatedJobSpec, before: PrivacyStatus | None, record: RoundRecord) -> PrivacyStatus | None:
-    """Return the budget after a committed round. It never recovers, though the next round may have other clients."""
+    """Return the budget after a committed round. Epsilon never falls, even if this round's clients have spent less."""
     if settings_of(spec) is None:
         return before
     known = before or PrivacyStatus()
@@ -71,7 +71,10 @@ def with_committed_epsilon(context: Context, status: FederatedJobStatus) -> Fede
         return status
     committed_round, _ = context.committed()
     view = context.view(committed_round)
-    if view is None or view.record is None or view.replication is not None:
+    if view is None or view.record is None:
+        return status
+    awaits_standby_aggregators = view.replication is not None
+    if awaits_standby_aggregators:
         return status
     after = spent_after(context.spec, status.privacy, view.record) or status.privacy
     privacy = status.privacy.model_copy(update={"epsilon": after.epsilon})
@@ -113,7 +116,7 @@ def after_refusal(context: Context, failures: Iterable[FailedClient]) -> Step | 
 
 
 def is_evaluated_as_last(context: Context, current: CurrentRound) -> bool:
-    """Return whether a round is evaluated out of turn, because it may use up the budget."""
+    """Return whether a round may use up the budget. It is then evaluated as the last, whatever ``periodRounds`` is."""
     spec = context.spec
     settings = settings_of(context.spec)
     if settings is None or not spec.evaluation.modes or current.number == 0:
@@ -122,13 +125,15 @@ def is_evaluated_as_last(context: Context, current: CurrentRound) -> bool:
     if settings.unit is PrivacyUnit.RECORD:
         infos = (announced(context, index) for index in current.selected)
         sizes = {info.examples for info in infos if info and info.examples}
-        # The smallest clients spend fastest, and each further one would cost time in every pass.
-        trainings = {record_steps(size, spec.training.batch_size, spec.training.epochs) for size in sorted(sizes)[:8]}
+        # Clients with few records spend fastest. Only they are checked, since this runs in every pass.
+        smallest = sorted(sizes)[:8]
+        trainings = {record_steps(size, spec.training.batch_size, spec.training.epochs) for size in smallest}
     epsilon = context.status.privacy.epsilon if context.status.privacy else 0.0
-    return any(epsilon >= _before_last(settings, rate, steps) * (1 - 1e-9) for rate, steps in trainings)
+    tolerance = 1 - 1e-9  # for rounding errors
+    return any(epsilon >= _epsilon_before_last(settings, rate, steps) * tolerance for rate, steps in trainings)
 
 
-def _before_last(settings: Differential, rate: float, steps: int) -> float:
+def _epsilon_before_last(settings: Differential, rate: float, steps: int) -> float:
     """Return the epsilon of a client that has one training left."""
     allowed = trainings_within(rate, settings.noise_multiplier, steps, settings.delta, settings.max_epsilon)
     return spent(rate, settings.noise_multiplier, max(allowed - 1, 0) * steps, settings.delta)

@@ -3,6 +3,9 @@
 A statistic is an exchange between commits, such as the survey of tables or an evaluation. Its answers go to the
 operator, since that decides on them. With secure aggregation they are masked, and only their total is known.
 
+Such a secure sum is stored in the status as an intent before anyone is asked. Each pod is a party. The roster fixes the
+parties of an attempt, and the seal fixes them for all further attempts. They then reveal seeds, which unmask the total.
+
 In each pass, the caller creates a `Collector` and calls `intend`, `collect` and `update` in this order. It decides whom
 to ask, and how long to wait. Answers are in memory only: each pass replays the statistic from its first question, and
 asks for what is missing. After a crash, that is everything.
@@ -66,7 +69,10 @@ class Collector(Generic[QuestionT, ResultT]):
     def intend(self) -> Step | None:
         """Return the step that writes the intent of a secure sum; ``None`` once the clients may be asked."""
         purpose = self.statistic.purpose
-        if not self.state.is_masked or sum_of(self.context.status, purpose, self._round) or self._revealed():
+        if not self.state.is_masked:
+            return None
+        has_intent = sum_of(self.context.status, purpose, self._round) is not None
+        if has_intent or self._revealed():
             return None
         return begin(self.context, purpose, self._round)
 
@@ -81,7 +87,7 @@ class Collector(Generic[QuestionT, ResultT]):
             assert intent is not None
             if intent.seal or intent.roster:
                 wanted = intent.clients
-        task = self._task(intent.attempt if intent else None)
+        task = self._task(attempt=intent.attempt if intent else None)
         answers = self._answers(task, frozenset(wanted))
 
         parties = []
@@ -109,7 +115,9 @@ class Collector(Generic[QuestionT, ResultT]):
         )
 
     def update(self, collected: Collected, absent: Sequence[int] = ()) -> Inquiry[QuestionT, ResultT] | Step | Refused:
-        """Return the next state, from the clients that have answered. A secure sum takes some steps before that.
+        """Return the next state, from the clients that have answered.
+
+        Until a secure sum can be read, return the step that advances it, or the refusal of a party.
 
         Raises:
             AlgorithmError: The answers do not fit together.
@@ -117,6 +125,7 @@ class Collector(Generic[QuestionT, ResultT]):
         roster = [party.ready for party in collected.parties if party.ready]
         state = replace(
             self.state,
+            # A party's `blank` is the summary of its table with names only, and no figure.
             schemas={party.ready.party: party.blank for party in collected.parties if party.ready},
             roster=roster,
             failures={client: f"{answer.reason}: {answer.message}" for client, answer in collected.failures.items()},
@@ -124,6 +133,7 @@ class Collector(Generic[QuestionT, ResultT]):
         )
         values: Mapping[str, Any]
         if state.is_masked:
+            # The layout names the numbers in a masked vector, in order.
             layout = self.statistic.layout(state) if roster else ()
             outcome = self._total(collected, layout)
             if isinstance(outcome, Step | Refused):
@@ -137,7 +147,7 @@ class Collector(Generic[QuestionT, ResultT]):
 
     def _call(self, pod: PodView, task: StepTask, clients: Sequence[int]) -> AskClients:
         task = task.model_copy(update={"clients": tuple(clients)})
-        if task.origin:
+        if task.origin:  # it names a model, so the client needs that model's order of columns
             task = with_columns(self.context, pod, task)
         return AskClients(pod=pod, task=task, api=api_of(self.context, pod))
 
@@ -156,7 +166,7 @@ class Collector(Generic[QuestionT, ResultT]):
             job_uid=context.job.training_uid,
             purpose=self.statistic.purpose,
             round=self._round,
-            clients=(0,),  # each call has its own
+            clients=(0,),  # a placeholder, which `_call` replaces
             origin=origin,
             masked_attempt=attempt,
             question=self.state.question,
@@ -170,7 +180,7 @@ class Collector(Generic[QuestionT, ResultT]):
             yield evaluator.pod, [0]
 
     def _answers(self, task: StepTask, wanted: Collection[int]) -> dict[int, ClientAnswer]:
-        """Return the answers that count. A measurement of a model does even if its client is no longer asked."""
+        """Return the answers that count. An unmasked evaluation counts even if its client is no longer wanted."""
         takes_all = self.statistic.measures_model and not self.state.is_masked
         replies = self.context.seen.replies.get(Exchange.of(task), {})
         answers = {}
@@ -185,19 +195,23 @@ class Collector(Generic[QuestionT, ResultT]):
     def _is_valid(self, index: int, reply: Reply) -> bool:
         """Return whether an answer still stands. A new program may have another file, or succeed where one failed."""
         pods = self.context.pods
-        if self.statistic.measures_model and reply.answer and reply.answer.value is not None:
+        has_succeeded = reply.answer is not None and reply.answer.value is not None
+        if self.statistic.measures_model and has_succeeded:
             return True
         if self.role is PodRole.EVALUATOR:
             pod = pods.evaluator.pod if pods.evaluator else None
             return pod is not None and pod.incarnation == reply.incarnation
         if has_on_demand_pods(self.context.spec):  # a pod goes once it has answered
             return True
-        if index not in pods.ready:
+        if index not in pods.ready:  # a failed evaluation stands until a new pod can repeat it
             return self.statistic.measures_model
         return pods.clients[index].incarnation == reply.incarnation
 
     def _revealed(self) -> Collected | None:
-        """Return a secure sum with all its seeds. It needs neither its pods nor the status, so another can follow."""
+        """Return the secure sum if all its parties have revealed their seeds.
+
+        It is read from the remembered replies, so it stays available when the status has moved on to the next sum.
+        """
         if not self.state.is_masked:
             return None
         intent = sum_of(self.context.status, self.statistic.purpose, self._round)

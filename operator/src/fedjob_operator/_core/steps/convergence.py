@@ -1,8 +1,8 @@
 """End a job when its algorithm has reached its result, or cannot reach one.
 
-The decision calls `concluded` after each committed round. The round's record may have the algorithm's conclusion, or
-the state of a regression's fit. An algorithm that stops by itself is complete only then: if ``spec.rounds`` ends first,
-the job fails.
+The decision calls `concluded` after each committed round. The round's record may have a conclusion, the sentence with
+which an algorithm says that it has finished, or the state of a regression's fit. An algorithm that stops by itself has
+no result before that, so its job fails if it reaches ``spec.rounds`` first.
 """
 
 from typing import Final
@@ -22,7 +22,7 @@ _REMEDY: Final = (
 
 
 def concluded(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
-    """Return the status after a round that was adopted."""
+    """Return the status, which already has the round of this record, as that of a finished job if the round ends it."""
     if record.conclusion is not None:
         return finish(status, failed=False, reason=Reason.CONVERGED, message=record.conclusion, now=context.now)
     if record.fit is not None:
@@ -34,7 +34,7 @@ def concluded(context: Context, status: FederatedJobStatus, record: RoundRecord)
 
 
 def with_fit(context: Context, status: FederatedJobStatus, fit: Fit) -> FederatedJobStatus:
-    """Return the status after a step of a regression."""
+    """Return the status after a step of a regression. The job goes on only while the estimates are still moving."""
     steps = status.rounds.committed
     match fit.state:
         case FitState.CONVERGED:

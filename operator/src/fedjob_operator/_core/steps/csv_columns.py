@@ -1,8 +1,9 @@
 """Fix the order of a job's ``csv`` columns when it starts, and compare each client's file with it.
 
-The data set ``csv`` has no survey. Each client reports its columns when it is ready, and the first one with names fixes
-``status.columns``. The decision calls `compare_columns` in each pass, since clients may join later. A client with
-another order gets the job's order in its tasks, as hashes of the names.
+Unlike ``table``, the data set ``csv`` has no survey of the files before training. Each client reports its columns when
+it is ready, and the first one with names fixes ``status.columns``, whose field ``model`` has the columns that the model
+expects. The decision calls `compare_columns` in each pass, since clients may join later. A client with another order
+gets the job's order in its tasks, as hashes of the names.
 """
 
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ from fedjob_protocol._tables.csv_columns import CsvColumns, are_matched, hashed,
 from fedjob_protocol.wire import Message
 
 MAX_SHOWN: Final = 20
-"""Notes, and warnings, in the status."""
+"""Maximum number of notes, and of warnings, in the status."""
 MAX_TEXT: Final = 1000
 Task = TypeVar("Task", bound=Message)
 
@@ -30,7 +31,7 @@ def intended_columns(context: Context) -> ColumnsStatus | None:
     if not files:
         return None
     with_names = [(name, columns) for name, columns in files if columns.names]
-    source, columns = (with_names or files)[0]
+    source, columns = with_names[0] if with_names else files[0]
     inherited = context.status.origin.columns if context.status.origin else None
     if inherited and inherited.names and inherited.count == columns.count:
         source = "the initial model"
@@ -68,7 +69,8 @@ def compare_columns(context: Context) -> Step | None:
         else:
             problem = _other_names(context, columns, fixed)
             is_fatal = False
-        if is_fatal and status.rounds.committed < 1:
+        has_trained = status.rounds.committed >= 1
+        if is_fatal and not has_trained:
             return failed(context, status, Reason.TABLE_MISMATCH, f"{name} {problem}")
         if problem:
             warnings.append(f"{name} {problem}"[:MAX_TEXT])
@@ -81,8 +83,8 @@ def compare_columns(context: Context) -> Step | None:
 
 def _needs_same_shape(context: Context, pod: PodView) -> bool:
     """Return whether the job cannot train if this pod has another number of features or classes."""
-    is_needed = pod.role is PodRole.CLIENT and min_reports(context.spec) >= len(context.pods.wanted)
-    if not is_needed:
+    needs_all_clients = min_reports(context.spec) >= len(context.pods.wanted)
+    if pod.role is not PodRole.CLIENT or not needs_all_clients:
         return False
     # A custom trainer or personal layers may allow for the difference.
     return client_group(context.job, pod.index).trainer is None and not context.spec.model.exclude
@@ -96,6 +98,7 @@ def _reported(context: Context, pod: PodView) -> CsvColumns | None:
 def _files(context: Context) -> Iterator[tuple[PodView, str, CsvColumns]]:
     """Yield each ready client and the evaluator that have reported columns: the pod, its name, and the columns."""
     plan = context.pods
+    # A pod with several clients has the index of its first, so this takes it once.
     pods = [pod for index, pod in plan.clients.items() if index == pod.index and index in plan.ready]
     if plan.evaluator and plan.evaluator.pod:
         pods.append(plan.evaluator.pod)
@@ -107,17 +110,21 @@ def _files(context: Context) -> Iterator[tuple[PodView, str, CsvColumns]]:
 
 
 def _other_label(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
+    """Return a message if a file has the job's columns, but their order makes another one the label."""
     model = fixed.model
     if not columns.label or not model.label or hashed(columns.label) == hashed(model.label):
         return None
-    are_named = columns.is_label_named and model.is_label_named
-    if are_named or not are_matched([*columns.names, columns.label], [*model.names, model.label]):
+    if columns.is_label_named and model.is_label_named:  # neither was chosen by position
+        return None
+    has_same_names = are_matched([*columns.names, columns.label], [*model.names, model.label])
+    if not has_same_names:
         return None
     label = only_in(model.names, columns.names)
     return f"has {label} of {fixed.source} in the place of the label; set data.parameters.label to the label's name"
 
 
 def _other_shape(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
+    """Return a message if a file has another number of features or classes than the job."""
     model = fixed.model
     if columns.count != model.count:
         return (
@@ -133,6 +140,7 @@ def _other_shape(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
 
 
 def _other_names(context: Context, columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
+    """Return a warning if the names do not show which column of a file is which input of the model."""
     names = fixed.model.names
     origin = context.status.origin
     if columns.names == names or list(map(hashed, columns.names)) == list(map(hashed, names)):
@@ -142,7 +150,8 @@ def _other_names(context: Context, columns: CsvColumns, fixed: ColumnsStatus) ->
             f"has {'other column names than' if columns.names else 'no column names, unlike'} {fixed.source}"
             f"{_difference(columns, fixed)}; the columns are matched by position, so check their order or rename them"
         )
-    if context.spec.model.init_from and not (origin and origin.columns):
+    knows_initial_order = bool(origin and origin.columns)
+    if context.spec.model.init_from and not knows_initial_order:
         return (
             f"has its columns in another order than {fixed.source}, whose order the initial model is taken to have; "
             "if it has another, list that in data.parameters.features"
@@ -152,7 +161,8 @@ def _other_names(context: Context, columns: CsvColumns, fixed: ColumnsStatus) ->
 
 def _difference(columns: CsvColumns, fixed: ColumnsStatus) -> str:
     model = fixed.model
-    if len(columns.names) != columns.count or len(model.names) != model.count:
+    are_all_named = len(columns.names) == columns.count and len(model.names) == model.count
+    if not are_all_named:
         return ""
     parts = (("it", only_in(columns.names, model.names)), (fixed.source, only_in(model.names, columns.names)))
     return "".join(f"; only {owner} has {names}" for owner, names in parts if names)

@@ -43,14 +43,17 @@ def _loss_name(spec: FederatedJobSpec) -> str | None:
 def watched(
     spec: FederatedJobSpec, before: Divergence | None, metrics: Mapping[str, float], problem: str | None
 ) -> Divergence | None:
-    """Return the state of divergence after a further evaluated model, given its finite metrics and its problem."""
+    """Return the state of divergence after a further evaluated model.
+
+    ``metrics`` has only finite values. The evaluation's message, ``problem``, names the metrics that were not finite.
+    """
     name = _loss_name(spec)
     known = before or Divergence()
     if name is None:
         return before
     if name in metrics:
         return _after_finite_loss(known, metrics[name])
-    if name in non_finite_metrics(problem):
+    if name in non_finite_metrics(problem):  # one such loss is enough
         return known.model_copy(update={"rounds": DIVERGENCE_ROUNDS})
     return before
 
@@ -74,12 +77,12 @@ def diverges(status: FederatedJobStatus) -> bool:
 
 
 def recovered(status: FederatedJobStatus, *, number: int, newest: bool = False) -> FederatedJobStatus | None:
-    """Return the status in which a round begins from the best model; ``None`` if the job has recovered once already.
+    """Return the status in which a round begins from the best model; ``None`` without one, or for a second recovery.
 
     Args:
-        status: The status.
-        number: The round.
-        newest: Fall back to the newest model if none is the best, as the updates diverged and not a model.
+        status: The job's status.
+        number: The number of the round that begins.
+        newest: Take the newest model if there is no best one. It is still sound if only the updates have diverged.
     """
     known = status.divergence or Divergence()
     fallback = status.model if newest else None

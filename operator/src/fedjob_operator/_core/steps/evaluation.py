@@ -2,7 +2,7 @@
 
 The decision calls `evaluate` in each pass until the record has its evaluation. A job has one or both of two modes: an
 evaluator pod with its own data, and the clients with their held-out data. If a Flower ServerApp runs beside the job,
-its direction names the clients to ask, and it combines their metrics itself.
+it *directs* the job: its `Direction` names the clients to ask, and it combines their metrics itself.
 """
 
 from collections.abc import Sequence
@@ -59,7 +59,7 @@ CLIENTS_PREFIX: Final = "clients/"
 
 @dataclass(frozen=True, kw_only=True)
 class Result(PooledMetrics):
-    """Result of one evaluation mode."""
+    """Result of one evaluation mode. It is pending while it has neither metrics nor a problem."""
 
     actions: tuple[Action, ...] = ()
     """Calls that are still needed."""
@@ -67,7 +67,10 @@ class Result(PooledMetrics):
 
 
 def evaluate(context: Context, record: RoundRecord) -> Step:
-    """Collect the metrics of a round and record them; after the time limit without them, unless ``stop`` needs them."""
+    """Collect the metrics of a round, and record them.
+
+    After the time limit, the round is recorded without the missing metrics, unless ``spec.stop`` needs them.
+    """
     state = _inquiry(context, record)
     if direction := context.seen.direction:
         return _directed(context, direction, record, state)
@@ -115,6 +118,7 @@ def client_answers(context: Context, record: RoundRecord) -> Collected:
 
 
 def _inquiry(context: Context, record: RoundRecord) -> EvaluationInquiry:
+    """Return the question of an evaluation, with the model that it is about."""
     return Inquiry(
         question=EvaluationSettings(batch_size=context.spec.training.batch_size),
         model=ModelReference(round=record.round, digest=record.digest),
@@ -131,17 +135,19 @@ def _expected(context: Context, record: RoundRecord) -> frozenset[int]:
     if has_on_demand_pods(context.spec):
         return frozenset(pods.wanted)
     # Clients without a pod are awaited only if their update is in the model: one may never start.
-    return (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted)
+    contributors = {item.client for item in record.contributors}
+    return (pods.ready | contributors).intersection(pods.wanted)
 
 
 def _directed(context: Context, direction: Direction, record: RoundRecord, state: EvaluationInquiry) -> Step:
     """Ask the clients that the direction names, and record the metrics that it makes of their answers."""
     collector = Collector(context, Evaluation(recordable=partial(usable_metrics, context.spec)), state)
     collected = collector.collect(_expected(context, record))
-    if direction.reported != record.round:
-        return Step(status=_evaluating(context, record.round, []), actions=collected.calls)
+    has_combined_metrics = direction.reported == record.round
+    if not has_combined_metrics:
+        return Step(status=_evaluating(context, record.round, progress=[]), actions=collected.calls)
     outcome = collector.update(collected)
-    assert isinstance(outcome, Inquiry)  # without masks
+    assert isinstance(outcome, Inquiry)  # only a secure sum needs further steps
     result = Result(**vars(outcome.result))
     finite = {name: value for name, value in direction.metrics.items() if abs(value) <= LARGEST_METRIC}
     non_finite = sorted(direction.metrics.keys() - finite.keys())
@@ -153,19 +159,20 @@ def _time_limit(context: Context, record: RoundRecord) -> datetime:
     """Return the end of the evaluation. Time in which no program could ask or evaluate does not count."""
     pods = context.pods
     if needs_evaluator(context.job):
-        ready = [pods.evaluator.pod.since] if pods.evaluator and pods.evaluator.pod else []
+        pod_starts = [pods.evaluator.pod.since] if pods.evaluator and pods.evaluator.pod else []
     else:
-        ready = [pods.clients[index].since for index in pods.ready]
-    began = last_progress(context, record.committed_at, min(ready, default=None))
+        pod_starts = [pods.clients[index].since for index in pods.ready]
+    began = last_progress(context, record.committed_at, min(pod_starts, default=None))
     return after(began, context.spec.evaluation.deadline_seconds)
 
 
 def _by_evaluator(context: Context, state: EvaluationInquiry, limit: datetime) -> Result:
-    collected = Collector(context, Evaluation(), state, PodRole.EVALUATOR).collect([0])
+    _, index = EVALUATOR
+    collected = Collector(context, Evaluation(), state, role=PodRole.EVALUATOR).collect([index])
     evaluator = context.pods.evaluator
-    if answer := collected.values.get(0):
+    if answer := collected.values.get(index):
         return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message, sums=answer.sums)
-    if failure := collected.failures.get(0):  # it is not repeated until another evaluator takes over
+    if failure := collected.failures.get(index):  # it is not repeated until another evaluator takes over
         return Result(problem=f"evaluation failed: {failure.reason}: {failure.message}")
     problem = None
     pod = evaluator.pod if evaluator else None
@@ -179,7 +186,7 @@ def _by_evaluator(context: Context, state: EvaluationInquiry, limit: datetime) -
 
 
 def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry, limit: datetime) -> Result | Step:
-    """Return the clients' result, or the step that writes the next intent of its secure sum."""
+    """Return the clients' result, or the step that stores the next stage of their secure sum in the status."""
     spec = context.spec
     pods = context.pods
     algorithm = Evaluation(
@@ -193,12 +200,14 @@ def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry,
     expected = _expected(context, record)
     collected = collector.collect(expected - pods.lost)
     answered = collected.answered
+    # Do not wait for sites that have left, if enough clients remain and no sealed secure sum has fixed who takes part.
     departed = (expected & departed_members(context)) - answered
     remaining = len((expected - pods.lost - departed) | answered)
     may_skip = remaining >= min_reports(spec) and not collected.is_sealed
     skipped = departed if may_skip else frozenset()
     pending = set(collected.pending) - skipped - skipped_clients(context)
-    has_time = has_on_demand_pods(spec) or context.now < limit  # each turn has a limit of its own
+    # Clients that take turns at getting a pod have a time limit for each turn, in place of the common one.
+    has_time = has_on_demand_pods(spec) or context.now < limit
     if pending and has_time:
         progress = f"{len(answered)} of {len(answered) + len(pending)} clients have evaluated it"
         if departed - skipped:
@@ -211,7 +220,8 @@ def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry,
     if isinstance(outcome, Refused):
         return Result(problem=f"no masked sum of the metrics: {described(context, outcome)}", actions=collected.calls)
     if isinstance(outcome, Step):
-        if outcome.status is not context.status:
+        changes_status = outcome.status is not context.status
+        if changes_status:
             return outcome
         if context.now >= after(limit, FINISH_SECONDS):
             return Result(problem="the masked sum of the metrics has not ended", actions=outcome.actions)
@@ -232,9 +242,11 @@ def _evaluating(context: Context, number: int, progress: Sequence[str]) -> Feder
     reason = Reason.EVALUATING
     message = "; ".join([f"round {number} is committed and being evaluated", *progress])
     not_ready = context.pods.not_ready.get(EVALUATOR)
-    if not_ready and not_ready.reason and (not_ready.is_actionable or not_ready.reason is Reason.WAITING_FOR_CONTAINER):
-        reason = not_ready.reason
-        message = f"round {number} is committed; its evaluator: {not_ready.message}"
+    if not_ready and not_ready.reason:
+        explains_delay = not_ready.is_actionable or not_ready.reason is Reason.WAITING_FOR_CONTAINER
+        if explains_delay:
+            reason = not_ready.reason
+            message = f"round {number} is committed; its evaluator: {not_ready.message}"
     return progressing(context, status, reason, message)
 
 

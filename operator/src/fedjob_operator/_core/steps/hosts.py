@@ -1,8 +1,8 @@
 """Calls to hosts: pods with several clients, which get one request for all that are concerned.
 
-A host counts a client's examples when the client is first selected, since the limit of a round's weights needs those of
-all participants. It is asked two rounds ahead and counts while the aggregator commits, so that the next round can open
-with one write of the status, however soon that commit ends.
+A round limits the weight of an update by the numbers of examples of all its participants, so it needs those before it
+opens. A host counts a client's examples only when it is asked. It is asked two rounds ahead, so that the counts are
+there when a round ends, and the next one can open with one write of the status.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -19,7 +19,7 @@ from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import ClientCount, CountRequest
 
 MAX_ASKED: Final = 1000
-"""Clients in one request for counts, so that the answer stays within the limit."""
+"""Most clients in one request for counts, so that the answer does not grow too large."""
 
 
 def has_hosts(spec: FederatedJobSpec) -> bool:
@@ -44,9 +44,10 @@ def by_pod(context: Context, clients: Iterable[int]) -> Iterator[tuple[PodView, 
 
 
 def announced(context: Context, index: int) -> ClientInfo | ClientCount | None:
-    """Return a participant's report about its data.
+    """Return the numbers of examples and labels that a participant has told; ``None`` if they are unknown.
 
-    With on-demand pods most participants are not there yet, and a repeated request has to be the same: none is used.
+    If clients get pods only on demand, most have told nothing when a round opens. The request that opens it must be the
+    same when it is repeated, so even the known numbers are not used.
     """
     if has_on_demand_pods(context.spec):
         return None
@@ -56,7 +57,7 @@ def announced(context: Context, index: int) -> ClientInfo | ClientCount | None:
 def _report(seen: Observed, pod: PodView | None, index: int) -> ClientInfo | ClientCount | None:
     if pod is None:
         return None
-    if index == pod.index:
+    if index == pod.index:  # a pod describes its first client when it becomes ready
         return seen.infos.get(pod.incarnation)
     return seen.counts.get(pod.incarnation, {}).get(index)
 
@@ -76,8 +77,9 @@ def countings(context: Context, clients: Sequence[int], *, is_ahead: bool = Fals
 
 
 def countings_ahead(context: Context, number: int) -> list[CountExamples]:
-    """Return the `countings` for the two rounds after this one, if their participants follow from the seed."""
-    if not has_hosts(context.spec) or context.seen.direction or number >= context.spec.rounds:
+    """Return the `countings` for the two rounds after round ``number``, if their participants follow from the seed."""
+    are_chosen_by_flower = context.seen.direction is not None
+    if not has_hosts(context.spec) or are_chosen_by_flower or number >= context.spec.rounds:
         return []
     last_round = min(number + 2, context.spec.rounds)
     clients: list[int] = []
@@ -87,7 +89,7 @@ def countings_ahead(context: Context, number: int) -> list[CountExamples]:
 
 
 def api_of(context: Context, pod: PodView) -> ClientApi:
-    """Return the routes at which a ready pod takes steps."""
+    """Return the routes at which a ready pod takes tasks. One that lists no ``steps`` has those of release 0.2.0."""
     info = context.seen.infos.get(pod.incarnation)
     if info is not None and info.steps:
         return ClientApi.STEPS

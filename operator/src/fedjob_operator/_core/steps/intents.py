@@ -4,8 +4,8 @@ The intent is ``status.currentRound``: the number of the round, the attempt, its
 its deadline. It is stored before any call follows from it, so an operator that restarts makes the same calls.
 
 The decision calls `intend` between two rounds. After a failed attempt, `repeat_attempt` keeps the participants, and
-`draw_attempt` selects new ones. The exception is a sealed round: its secure sum may have been read, so every further
-attempt has the same clients and weights.
+`draw_attempt` selects new ones. The exception is a sealed round, in which secure aggregation has fixed whose updates
+count. Its sum may have been read, so every further attempt has the same clients and weights.
 """
 
 from fedjob_operator._api.resolve import (
@@ -77,7 +77,7 @@ def too_few_clients(context: Context) -> str:
 def draw_attempt(
     context: Context, status: FederatedJobStatus, *, number: int, attempt: int = 1, resample: int = 0
 ) -> FederatedJobStatus:
-    """Return the status with the intent of a new attempt with newly selected participants."""
+    """Return the status with a new attempt and new participants; ``resample`` counts the round's earlier selections."""
     selected = draw(context, round_number=number, resample=resample)
     return _with_attempt(
         context, status, CurrentRound(number=number, attempt=attempt, resample=resample, selected=selected)
@@ -87,7 +87,7 @@ def draw_attempt(
 def repeat_attempt(
     context: Context, status: FederatedJobStatus, current: CurrentRound, *, attempt: int = 1
 ) -> FederatedJobStatus:
-    """Return the status with the intent of a new attempt with the same participants."""
+    """Return the status with a new attempt with the same participants; its number is at least ``attempt``."""
     update = {
         "attempt": max(attempt, current.attempt + 1),
         "state": IntentState.PROVISIONING,
@@ -99,13 +99,13 @@ def repeat_attempt(
 
 def _with_attempt(context: Context, status: FederatedJobStatus, current: CurrentRound) -> FederatedJobStatus:
     """Return the status with an attempt that starts now. If it can open at once, that needs no second write."""
-    boot_id = context.state.boot_id if context.state else None
+    boot_id = context.state.boot_id if context.state else None  # the attempt holds until the aggregator restarts
     current = current.model_copy(update={"boot_id": boot_id, "started_at": context.now})
     sealed = sealed_clients(status, Purpose.UPDATE, current.number)
     if sealed and status.current_round:
         current = current.model_copy(update={"selected": sealed, "max_weight": status.current_round.max_weight})
     are_ready = context.pods.ready.issuperset(current.selected)
-    if are_ready and not countings(context, current.selected):
+    if are_ready and not countings(context, current.selected):  # no pod has yet to count examples
         current = with_open_intent(context, current)
     if status.start_time is None:
         status = _started(context, status)
@@ -142,7 +142,8 @@ def max_weight(context: Context, current: CurrentRound) -> int | None:
     """Return the largest number of examples that an update of the round counts with; ``None`` if there is no limit."""
     if current.number == 0 or update_weighting(context.spec) is Weighting.UNIFORM:
         return None
-    if traits(context.spec).keeps_memory:  # a limit that follows the participants would change a client's weight
+    # If the clients keep arrays between rounds, as in Scaffold, a client's weight must not depend on who else trains.
+    if traits(context.spec).keeps_memory:
         return context.spec.strategy.max_examples
     infos = [announced(context, index) for index in current.selected]
     return weight_limit(context.spec.strategy, [info.examples for info in infos if info])

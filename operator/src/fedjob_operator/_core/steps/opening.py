@@ -1,10 +1,11 @@
 """Open an attempt at a round on the aggregator.
 
-The decision calls `open_round` in each pass while the status has an attempt, its intent, that the aggregator does not
-run for this operator yet. Each pass takes the first step that is missing:
+An attempt is first stored in the status, as an intent. The decision then calls `open_round` in each pass, until the
+aggregator runs that attempt under this operator's term, the number that a takeover raises. Each pass takes the first
+step that is missing:
 
 1. Wait for the pods of the participants.
-2. Let hosts, the pods with several clients, count their participants' examples. The limit of weights needs them.
+2. Let hosts, the pods with several clients, count their participants' examples. These limit the weight of an update.
 3. Write deadline and limit into the intent.
 4. Send the request that opens the round.
 """
@@ -64,7 +65,7 @@ _ROUND_REFUSALS: Final[Mapping[str, Reason]] = {
 
 
 def open_round(context: Context, current: CurrentRound, view: RoundView | None) -> Step:
-    """Open the round once its participants are ready, or the time for that is over."""
+    """Open the round once its participants are ready or late; ``view`` is the aggregator's last answer about it."""
     status = context.status
     # With on-demand pods, participants of an open round may have finished and have no pod any more.
     is_open = view is not None and view.state is RoundState.OPEN and view.attempt == current.attempt
@@ -87,7 +88,7 @@ def _send_request(context: Context, current: CurrentRound) -> Step:
     status = context.status
     action = _open_action(context, current)
     failure = context.seen.failures.get(action.key)
-    if failure is None or failure.code is None:
+    if failure is None or failure.code is None:  # not sent yet, or not answered
         return Step(status=status, actions=(action,))
     if failure.code in (ErrorCode.ROUND_CONFLICT, ErrorCode.STALE_ATTEMPT):
         return Step(status=repeat_attempt(context, status, current))
@@ -115,7 +116,7 @@ def _await_participants(context: Context, current: CurrentRound) -> Step | None:
     limit = _latest_opening(context, current)
     if starting and context.now < limit:
         return Step(status=_provisioning(context, current, starting), wake_at=limit)
-    if not_ready and not num_ready and not starting:
+    if not_ready and not num_ready and not starting:  # all wait for resources, which has no time limit
         return Step(status=_provisioning(context, current, not_ready))
     num_queued = len(not_ready) - len(starting)
     if not num_ready or num_ready + num_queued < needed_reports(context, current.number):
@@ -144,7 +145,8 @@ def _latest_opening(context: Context, current: CurrentRound) -> datetime:
     """
     seconds = context.spec.startup_deadline_seconds
     needed = max(needed_clients(context, current.number), needed_reports(context, current.number))
-    if current.turns is not None:  # the survey has used the time, and may have left the pods of others
+    # If the clients have taken turns at the survey, that has used up the time, and their pods may still be in the way.
+    if current.turns is not None:
         return after(last_progress(context, current.started_at), seconds)
     if len(context.pods.ready) >= needed:
         seconds = min(seconds, context.spec.join_wait_seconds)
@@ -172,6 +174,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
     spec = context.spec
     is_init = current.number == 0
     pods = [context.pods.clients.get(index) for index in current.selected]
+    # A member, a client at another site, is reached through the aggregator's relay, and fetches models only there.
     starts_at_member = is_init and any(pod is not None and pod.relay is not None for pod in pods)
     wanted = 1 if is_init else min(clients_per_round(spec), len(current.selected))
     survey = None
@@ -206,11 +209,13 @@ def _num_clients_to_send(context: Context) -> int | None:
     """Return the number of clients if the algorithm may read it. Aggregators before 0.3 refuse the field."""
     spec = context.spec
     leader = context.seen.replicas.get(context.leader.incarnation)
-    if leader is not None and leader.state.version.startswith(("0.1.", "0.2.")):
+    is_old_aggregator = leader is not None and leader.state.version.startswith(("0.1.", "0.2."))
+    if is_old_aggregator:
         return None
-    if traits(spec).needs_all_sites:  # the participants tell the number
+    if traits(spec).needs_all_sites:  # all clients take part, so the aggregator can count them
         return None
-    may_read = traits(spec).has_site_code or spec.strategy.name not in STRATEGIES
+    is_custom = spec.strategy.name not in STRATEGIES
+    may_read = traits(spec).has_site_code or is_custom
     return num_clients(spec) if may_read else None
 
 
@@ -223,5 +228,6 @@ def _participants(context: Context, selected: tuple[int, ...]) -> tuple[Particip
 
 
 def _participant(context: Context, index: int) -> Participant:
-    info = announced(context, index) if context.status.model else None
+    is_training = context.status.model is not None
+    info = announced(context, index) if is_training else None
     return Participant(client=index, name=client_name(context.job, index), labels=info.labels if info else None)

@@ -49,20 +49,25 @@ _ABSENCE_REASONS: Final = frozenset({Reason.DEADLINE_EXCEEDED, Reason.TRANSFER_F
 
 
 def after_abandonment(context: Context, current: CurrentRound, view: RoundView) -> Step:
-    """Return the step after the aggregator has given up an attempt."""
-    if view.restarted is not None and not view.failed:
+    """Return the step after the aggregator has given up an attempt; ``view`` is its account of that attempt."""
+    has_restarted_client = view.restarted is not None
+    if has_restarted_client and not view.failed:
         return Step(status=repeat_attempt(context, context.status, current))
     if disagreement := reported_disagreement(context, view.failed):
         return disagreement
     if cause := status_rules_of(context.spec).attempt_failure(context.job, view.failed):
-        return failed(context, context.status, *cause)
+        reason, message = cause
+        return failed(context, context.status, reason, message)
     for failure in view.failed:
-        if failure.reason == Reason.STRATEGY_FAILED and is_secure(context.spec):  # the sum has been read
+        # The strategy has read the unmasked sum. A second sum of other clients would reveal their difference.
+        if failure.reason == Reason.STRATEGY_FAILED and is_secure(context.spec):
             return failed(context, context.status, Reason.SEAL_BROKEN, f"round {current.number}: {failure.message}")
     step = after_failure(context, current, _describe_failures(context, view.failed), view=view)
     following = step.status.current_round
-    if following is None or following.attempt == current.attempt:
+    has_new_attempt = following is not None and following.attempt != current.attempt
+    if not has_new_attempt:
         return step
+    # Note the clients that have missed the deadline, and replace those that did so twice in a row.
     return replace(step, status=with_overdue(context, step.status, current, view.failed))
 
 
@@ -72,7 +77,8 @@ def _describe_failures(context: Context, failures: Sequence[FailedClient]) -> st
     if transfers := given_up(context.job, failures):
         parts.append(transfers)
     others = [failure for failure in failures if failure.reason != Reason.TRANSFER_FAILED]
-    if has_hosts(context.spec):  # the client that held up a host comes before the many that waited behind it
+    # If one client holds up a pod with many, all others fail with the same message. Show that one client first.
+    if has_hosts(context.spec):
         others = _rarest_messages_first(others)
     for failure in others[:3]:
         client = client_title(context.job, failure.client)
@@ -110,14 +116,16 @@ def after_failure(context: Context, current: CurrentRound, cause: str, *, view: 
         return _retry_after_pause(context, current, failed_attempts, exceptions[0], message)
 
     if failed_attempts < policy.max_attempts:
-        if given_up(context.job, failures):  # the next attempt may take until its deadline, so show the cause first
-            waiting = _pause(context, context.platform.retry_pause(0), Reason.TRANSFER_FAILED, message)
-            if waiting.wake_at is not None:
+        failed_transfers = given_up(context.job, failures)
+        if failed_transfers:  # the next attempt may take until its deadline, so show the cause first
+            waiting = _pause(context, context.platform.retry_pause(retries=0), Reason.TRANSFER_FAILED, message)
+            if _is_pausing(waiting):
                 return waiting
         return _retry_with_others(context, status, current, failed_attempts)
 
     permanent = permanent_reason(failures, participants=len(current.selected), needed=needed)
-    may_recover = context.spec.objective is not None and context.seen.direction is None
+    is_directed_by_flower = context.seen.direction is not None
+    may_recover = context.spec.objective is not None and not is_directed_by_flower
     if permanent is Reason.NON_FINITE_UPDATE and may_recover and current.number > 0:
         return _recover_updates(context, current, message)
     if permanent or policy.on_quorum_loss is OnQuorumLoss.FAIL:
@@ -141,7 +149,7 @@ def _recover_updates(context: Context, current: CurrentRound, cause: str) -> Ste
     status = recovered(context.status, number=current.number, newest=True)
     if status is None:
         return failed(context, context.status, Reason.DIVERGED, cause)
-    return _retry_with_others(context, status, current, 0)
+    return _retry_with_others(context, status, current, failed_attempts=0)
 
 
 def _retry_after_pause(
@@ -150,7 +158,7 @@ def _retry_after_pause(
     """Repeat the attempt after a pause: the cause of an exception may be temporary."""
     pause = context.platform.retry_pause(current.repeats)
     waiting = _pause(context, pause, reason, f"{cause}; trying again after {pause.total_seconds():g} s")
-    if waiting.wake_at is not None:
+    if _is_pausing(waiting):
         return waiting
     status = waiting.status.model_copy(update={"failed_attempts": failed_attempts})
     current = current.model_copy(update={"repeats": current.repeats + 1})
@@ -163,6 +171,10 @@ def _pause(context: Context, pause: timedelta, reason: Reason, message: str) -> 
     condition = status.condition(ConditionType.PROGRESSING)
     due = after(condition.last_transition_time if condition else context.now, pause)
     return Step(status=status, wake_at=due if context.now < due else None)
+
+
+def _is_pausing(step: Step) -> bool:
+    return step.wake_at is not None
 
 
 def _retry_with_others(
@@ -184,10 +196,10 @@ def retry_delay(failed_attempts: int, max_attempts: int) -> timedelta:
 def _wait_for_quorum(context: Context, current: CurrentRound, failed_attempts: int, message: str, needed: int) -> Step:
     """Wait until the pause is over and enough clients are available, then select other participants."""
     lacks_clients = num_available(context) < max(needed, needed_clients(context, current.number))
-    if lacks_clients:
+    if lacks_clients:  # the new ending names the missing clients, too
         message = message.removesuffix(f"; {missing_clients(context)}") + f"; {too_few_clients(context)}"
     pause = retry_delay(failed_attempts, context.spec.round_policy.max_attempts)
     waiting = _pause(context, pause, Reason.QUORUM_LOST, message)
-    if lacks_clients or waiting.wake_at is not None:
+    if lacks_clients or _is_pausing(waiting):
         return waiting
     return _retry_with_others(context, context.status, current, failed_attempts)

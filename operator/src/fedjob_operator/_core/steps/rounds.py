@@ -5,7 +5,8 @@ answer about that round. The decision calls `drive` in each pass, which compares
 
 - The aggregator does not know the attempt: open it. Before round 0, survey the clients' tables.
 - It is open: send the participants their tasks, and report those that are lost.
-- It has the parties of a secure sum: lead them to reveal the seeds that unmask it.
+- It has fixed the roster of a secure sum, the list of its parties: have them mask their updates, and reveal the seeds
+  that unmask the total.
 - It is abandoned: try again, wait, or fail the job.
 - It is committed: evaluate the model, and take the round into the status.
 
@@ -82,7 +83,7 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
     """Advance the current round according to its state on the aggregator."""
     status = context.status
     view = context.view(current.number)
-    if view is not None and view.replication is not None:
+    if view is not None and view.replication is not None:  # the standby aggregators are still copying the commit
         return await_standbys(context, view)
     committed_round, _ = context.committed()
     if committed_round == current.number:
@@ -97,7 +98,8 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
     if view is not None and view.attempt == current.attempt:
         if view.state is RoundState.ABANDONED:
             return after_abandonment(context, current, view)
-        if view.term == status.term:
+        knows_this_term = view.term == status.term  # after a takeover, opening the round again passes on the new term
+        if knows_this_term:
             if view.state in WITH_ROSTER:
                 return _unmask(context, current, view)
             return _collect(context, current, view)
@@ -107,11 +109,14 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
 def _survey(context: Context, current: CurrentRound) -> Step | None:
     """Return the next step of the survey of tables; ``None`` if the round does not have to wait for it."""
     step = conduct(context, current)
-    if step is None or step.status.current_round is None:
+    if step is None or step.status.current_round is None:  # the survey is done, or has failed the job
         return step
     old_survey = context.status.survey
     new_survey = step.status.survey
-    if old_survey is None or new_survey is None or old_survey.digest in (None, new_survey.digest):
+    if old_survey is None or new_survey is None:
+        return step
+    has_other_result = old_survey.digest is not None and old_survey.digest != new_survey.digest
+    if not has_other_result:
         return step
     # The earlier result may have been sent to the aggregator, so another one needs another attempt.
     return Step(status=repeat_attempt(context, step.status, current))
@@ -141,7 +146,7 @@ def _with_progress(
     if len(view.reported) != current.reported:
         current = current.model_copy(update={"reported": len(view.reported)})
         status = status.model_copy(update={"current_round": current})
-    if view.storage is not None:
+    if view.storage is not None:  # the aggregator cannot write to its volume
         message = f"round {current.number} cannot be committed: {view.storage.message}; trying again"
         return progressing(context, status, Reason.CHECKPOINT_FAILED, message, holds=False)
     message = attempt_title(current, status)
@@ -158,13 +163,15 @@ def _serve_pending(
 ) -> Step:
     """Add the actions that report absent participants as failed, and send the others their tasks."""
     pods = context.pods
-    # Ready clients are wanted, so the usual pass need not build a set of all clients.
+    # `wanted` only has to show which pending clients were scaled away. No ready one was, so usually the existing set
+    # of ready clients will do, which saves building a set of thousands.
     wanted = pods.ready if pods.ready.issuperset(pending) else frozenset(pods.wanted)
     reports = []
     present = []
     for index in pending:
         if absence := _why_absent(context, index, wanted):
-            reports.append(failure_report(context, current, index, *absence))
+            reason, message = absence
+            reports.append(failure_report(context, current, index, reason, message))
         else:
             present.append(index)
     step = step.acting(*reports)
@@ -184,10 +191,10 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
     def destination(party: int) -> Destination:
         return upload_destination(context, current, view, MASKED_PATH, sender=party, failing="")
 
-    is_added = view.state is RoundState.UNMASKING
-    outcome = exchange(context, name, view.roster, destination=destination, is_added=is_added)
+    has_all_masked_updates = view.state is RoundState.UNMASKING
+    outcome = exchange(context, name, view.roster, destination=destination, is_added=has_all_masked_updates)
     match outcome:
-        case Dropped():
+        case Dropped():  # a party has lost its keys, or cannot be called
             return Step(status=repeat_attempt(context, status, current))
         case Refused(reason=Reason.SEAL_BROKEN):
             return failed(context, status, outcome.reason, f"round {number}: {described(context, outcome)}")
@@ -209,7 +216,7 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
 
 
 def _awaited_clients(job: FederatedJob, pending: Sequence[int], since: datetime | None) -> str:
-    """Return the first clients, and the start of the attempt: unlike a duration, it leaves the status unchanged."""
+    """Name the first pending clients and the start of the wait. A duration would change the status in every pass."""
     names = [member_name(job, index) or str(index) for index in sorted(pending)]
     prefix = "" if member_name(job, min(pending)) else "client "
     start = f" since {since:%Y-%m-%dT%H:%M:%SZ}" if since else ""
@@ -246,7 +253,8 @@ def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequen
         return step
     task = start_task(context, current, client=pod, view=view, participants=clients)
     failure = context.seen.failures.get(task.key)
-    is_member = pod.relay is not None  # its refusal is not final: it may just have been restarted
+    # A member is a client that a site runs itself. Its refusal is not final: it may just have been restarted.
+    is_member = pod.relay is not None
     if failure and failure.code in _FINAL_REFUSALS and not is_member:
         reports = (
             failure_report(context, current, index, Reason.PROTOCOL_MISMATCH, failure.message) for index in clients
@@ -256,7 +264,7 @@ def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequen
 
 
 def _committed(context: Context, current: CurrentRound, view: RoundView | None) -> Step:
-    """Evaluate the committed round if that is due, then adopt it."""
+    """Evaluate the committed round if that is due, then take it into the status."""
     record = view.record if view else None
     if view is None or record is None:  # the operator has not seen the round yet
         watch = WatchRound(pod=context.leader, round=current.number, attempt=current.attempt)
@@ -265,7 +273,8 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
         return failure
     if record.expects_evaluation and view.state is not RoundState.EVALUATED:
         return evaluate(context, record)
-    status = with_overdue(context, adopted(context, record), current, record.failed)
+    status = adopted(context, record)
+    status = with_overdue(context, status, current, record.failed)  # notes the clients that have missed the deadline
     status = with_class_warning(context, status, record)
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)

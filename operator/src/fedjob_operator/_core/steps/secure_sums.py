@@ -1,8 +1,10 @@
 """Lead the parties of a secure sum from its roster to their seeds.
 
-In a secure sum, each party (a pod or a member) adds masks to its input, so that only the total can be read. The masks
-between pairs of parties cancel in the total. Each party has one more mask of its own, which its seed removes. The
-decision calls `exchange` in each pass, for the updates of a round and for statistics. It takes one of three steps:
+In a secure sum, each party (a pod, or a client that a site runs) adds masks to its input, so that only the total can be
+read. The masks between pairs of parties cancel in the total. Each party has one more mask of its own, which its seed
+removes. A party begins with a statement, `Ready`, which has its keys and the number of ``examples`` by client.
+
+The decision calls `exchange` in each pass, for the updates of a round and for statistics. It takes one of three steps:
 
 1. Send each party the roster: the statements of all parties, with their keys. The party then masks its input.
 2. Write the seal into the status: a digest of the parties and their inputs.
@@ -33,6 +35,7 @@ from fedjob_protocol._steps.api import ClientAnswer
 FINISH_SECONDS: Final = 60
 """Time after the seal for which a suspension waits, since new pods might not reproduce the inputs."""
 _RESTART_CODES: Final = frozenset({ErrorCode.NOT_FOUND, ErrorCode.WRONG_JOB})
+"""Refusals by which a party shows that it has restarted, and so has forgotten the sum."""
 _FINAL_CODES: Final = frozenset(code for code in ErrorCode if not code.retryable)
 
 
@@ -145,8 +148,9 @@ def exchange(
         if isinstance(pod, Dropped | Refused):
             return pod
         view = view_of(context, pod, name)
-        if view.reason is not None:
-            return refusal(view, ready.examples)
+        has_refused = view.reason is not None
+        if has_refused:
+            return refusal(view, clients=ready.examples)
         task: RosterTask | RevealTask
         if view.is_masked:
             task = RevealTask(job_uid=job_uid, sum=name, seal=seal)
@@ -194,7 +198,7 @@ def _write_seal(context: Context, stored: SecureSum, roster: Roster) -> Step:
 
 
 def _fingerprint(ready: Ready) -> str:
-    """Return a party's share of the seal, short enough for the status. It only serves messages."""
+    """Return a short digest of one party's key and input, by which a message can name the party that has changed."""
     return seal_of([ready])[-8:]
 
 
@@ -220,11 +224,12 @@ def _broken_seal(sealed: SecureSum, roster: Roster) -> Refused:
 def _verified_pod(context: Context, ready: Ready) -> PodView | Dropped | Refused:
     """Return the pod of a party. Its key must be the one that the pod reported, so no aggregator can add parties."""
     pods = context.pods
-    if not pods.ready.issuperset(ready.examples):
+    clients = ready.examples.keys()
+    if not pods.ready.issuperset(clients):
         return Dropped()
-    pod = pods.clients[min(ready.examples)]
-    holds_clients = all(pods.clients[client].index == ready.party for client in ready.examples)
+    pod = pods.clients[min(clients)]
+    holds_clients = all(pods.clients[client].index == ready.party for client in clients)
     if not holds_clients or context.seen.infos[pod.incarnation].identity != ready.identity:
         message = f"the roster has party {ready.party} with a key or with clients that are not its own"
-        return Refused(tuple(ready.examples), Reason.CLIENT_LOST, message)
+        return Refused(tuple(clients), Reason.CLIENT_LOST, message)
     return pod

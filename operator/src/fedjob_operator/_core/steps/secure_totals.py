@@ -1,9 +1,9 @@
 """Lead the secure sum of a statistic, such as the survey or an evaluation, to its total.
 
 Unlike the updates of a round, these masked inputs go to the operator, which adds and unmasks them itself. The collector
-of answers first calls `begin`, which writes the sum's intent into the status. Once the parties (pods or members) are
-ready, it calls `total` in each pass. That fixes the roster, which lists the parties, and then has them mask their
-inputs and reveal their seeds.
+of answers first calls `begin`, which announces the sum in the status; that entry is its intent. Once the parties (pods,
+or clients that sites run) are ready, it calls `total` in each pass. That fixes the roster, which lists the parties, and
+then has them mask their inputs and reveal the seeds that unmask the total.
 
 The answers are in memory only. The status keeps the seal, a digest of the parties and their inputs, so a new attempt
 after a crash can only give the same total.
@@ -46,10 +46,11 @@ class Inputs:
 
 
 def begin(context: Context, purpose: Purpose, number: int) -> Step:
-    """Return the step that writes the intent of a sum.
+    """Return the step that writes the intent of a sum in round ``number``.
 
-    The status holds one sum, so after a crash an earlier one of the same round begins again. Its attempt must be new:
-    some parties may still have their keys of the last one. Its seal must stay: others may have lost their folders.
+    A round may have several sums, such as the survey and then the comparison of sites, but the status holds one. After
+    a crash they are repeated from the first. Each gets a new attempt, since parties may still have their keys of the
+    last. Each keeps its seal, which waits in ``others``, since parties may have lost their own copy of it.
     """
     last = context.status.secure_sum
     if last is None or last.round != number or last.purpose is Purpose.UPDATE:
@@ -68,7 +69,10 @@ def begin(context: Context, purpose: Purpose, number: int) -> Step:
 
 
 def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
-    """Take the next step with the parties that are ready; at the end, return the totals by the names in the layout."""
+    """Take the next step with the parties that are ready, and at the end return the totals by name.
+
+    The ``layout`` has the name of each number in an input, in order.
+    """
     intent = context.status.secure_sum
     assert intent is not None
     roster = found.roster
@@ -78,10 +82,10 @@ def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refu
             return refused
         clients = intent.clients if intent.seal else clients_of(roster)
         return _write_intent(context, intent.model_copy(update={"roster": digest, "clients": clients}))
-    if digest != intent.roster:
+    if digest != intent.roster:  # a party has gone, or has new keys
         return _next_attempt(context, intent)
     outcome = exchange(context, found.name, roster)
-    if isinstance(outcome, Dropped):
+    if isinstance(outcome, Dropped):  # a party has lost its keys, or cannot be called
         return _next_attempt(context, intent)
     if isinstance(outcome, Revealed):
         return unmasked(list(outcome.views.values()), layout)
@@ -105,8 +109,9 @@ def unmasked(views: Sequence[PartyView], layout: Sequence[str]) -> Refused | Map
 
 def described(context: Context, refused: Refused) -> str:
     """Return a refusal in a message."""
-    names = shortened([client_title(context.job, client) for client in refused.clients], 3)
-    reason = f"{refused.reason}: " if refused.reason is Reason.TRANSFER_FAILED else ""  # it selects the remedy
+    names = shortened([client_title(context.job, client) for client in refused.clients], most=3)
+    # The remedy for a failed transfer is chosen later from the text, so that has to include this reason.
+    reason = f"{refused.reason}: " if refused.reason is Reason.TRANSFER_FAILED else ""
     return f"{names}: {reason}{refused.message}"
 
 
@@ -131,7 +136,8 @@ def _unmasked_values(masked: tuple[str, ...], seeds: tuple[str, ...], length: in
     """Add the masked vectors and remove their masks; return ``None`` if one is damaged or the masks do not cancel."""
     try:
         vectors = [base64.b64decode(text) for text in masked]
-        if any(len(vector) != WIDE_BYTES * (length + 1) for vector in vectors):
+        expected_bytes = WIDE_BYTES * (length + 1)  # one more number checks that the masks have cancelled
+        if any(len(vector) != expected_bytes for vector in vectors):
             return None
         return unmasked_wide(reduce(wide_sum, vectors), seeds)
     except (ValueError, MasksError):

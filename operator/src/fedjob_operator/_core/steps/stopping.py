@@ -30,7 +30,9 @@ def improves(
     if spec.objective is None or spec.objective.metric not in metrics:
         return False
     value = metrics[spec.objective.metric]
-    if best is None or traits(spec).stops_itself:  # only its last model is the estimate
+    if best is None:
+        return True
+    if traits(spec).stops_itself:  # its result is the model at which it converges, so the newest is always the best
         return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta
@@ -55,13 +57,17 @@ def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict
     wanted = spec.objective.metric if spec.objective else None
     names = sorted(metrics, key=lambda name: (name != wanted, name))
     usable = [name for name in names if 1 <= len(name) <= MAX_METRIC_NAME]
-    return {name: metrics[name] for name in foremost(usable, wanted)}
+    kept = foremost(usable, first=wanted)  # as many as a message can have
+    return {name: metrics[name] for name in kept}
 
 
 def completion(
     spec: FederatedJobSpec, status: FederatedJobStatus, direction: Direction | None = None
 ) -> tuple[Reason, str] | None:
-    """Return why the job is complete, judging by committed and evaluated rounds; ``None`` if it is not."""
+    """Return why the job is complete, judging by committed and evaluated rounds; ``None`` if it is not.
+
+    A job has a ``direction`` if a Flower ServerApp chooses its rounds, which may also end it.
+    """
     if early := _stops_early(spec, status):
         return early
     if status.rounds.committed >= spec.rounds:

@@ -7,6 +7,9 @@ a further question, such as the comparison of sites.
 The decision calls `conduct` in each pass until round 0 is committed. ``status.survey``, the intent, names the clients
 to ask. Their answers are in memory only: after a crash they are asked again. The pooled result becomes durable with
 round 0, and the status has its digest before any call carries it.
+
+A member is a client that a site runs itself. Under secure aggregation each question has a secure sum, and once that is
+sealed, no client can be left out of it.
 """
 
 from collections.abc import Sequence
@@ -54,11 +57,13 @@ from fedjob_protocol.wire import Message
 
 MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096
+"""Largest question or preparation for a member, which leaves room for the rest of the request."""
 MAX_EXCHANGES: Final = 32
+"""Most questions that one statistic may ask in a row."""
 MAX_SHOWN: Final = 40
-"""Notes, and warnings, in the status."""
+"""Maximum number of notes, and of warnings, in the status."""
 _ADOPTED_REASONS: Final = PERMANENT | {Reason.TRANSFER_FAILED}
-"""Reasons of a client that become the job's."""
+"""Reasons of a client's failure with which the job fails, too. Any other becomes ``DataError``."""
 
 
 def intended_survey(context: Context) -> SurveyStatus | None:
@@ -67,7 +72,7 @@ def intended_survey(context: Context) -> SurveyStatus | None:
     pods = context.pods
     clients = pods.ready
     has_tables = any(_has_table(context, index) for index in pods.ready)
-    if has_on_demand_pods(spec):  # only one has a pod yet
+    if has_on_demand_pods(spec):  # only one client has a pod yet, and the others will take turns
         clients = frozenset(pods.wanted) - pods.lost
         has_tables |= any(is_surveyed(spec, group) for group in spec.client_groups if group.replicas)
     return SurveyStatus(clients=tuple(sorted(clients))) if has_tables else None
@@ -80,7 +85,8 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     if intent is None:
         return None
     if failure := _failure(context, intent):
-        return failed(context, status, *failure)
+        reason, message = failure
+        return failed(context, status, reason, message)
     outcome = _checked_survey(context, current, intent)
     if isinstance(outcome, Step):
         return outcome
@@ -93,8 +99,8 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     }
     result = intent.model_copy(update={"digest": f"sha256:{sha256(text).hexdigest()}", **shown})
     status = status.model_copy(update={"survey": result})
-    if preparation is None:
-        return failed(context, status, Reason.TABLE_MISMATCH, shortened(survey.errors, 4, ". "))
+    if preparation is None:  # the tables do not fit together
+        return failed(context, status, Reason.TABLE_MISMATCH, shortened(survey.errors, most=4, separator=". "))
     if excess := excess_parameters(context.spec, preparation):
         return failed(context, status, Reason.TABLE_MISMATCH, excess)
     if len(text) > MAX_SURVEY_BYTES:
@@ -102,7 +108,8 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
         return failed(context, status, Reason.TABLE_MISMATCH, message)
     if too_large := _too_large_for_members(context, preparation):
         return too_large
-    return None if result == intent else Step(status=status)
+    is_stored = result == intent
+    return None if is_stored else Step(status=status)
 
 
 def pooled(context: Context) -> tuple[TableSurvey | None, Preparation | None]:
@@ -166,7 +173,8 @@ def _omission(
     """Return the warning about a check that the job has to go on without."""
     is_masked = check.is_masked(client_privacy(context.spec))
     collector = Collector(context, check, Inquiry(question=question, is_masked=is_masked))
-    if not collector.intend() and collector.collect(intent.clients).is_revealed:
+    has_begun = collector.intend() is None
+    if has_begun and collector.collect(intent.clients).is_revealed:  # its secure sum is complete, whoever has left
         return None
     gone = sorted(set(intent.clients) - _present(context))
     if older := _too_old_for(context, intent.clients, check.purpose):
@@ -198,7 +206,8 @@ def _inquire(
     for _ in range(MAX_EXCHANGES):
         collector = Collector(context, statistic, state)
         if step := collector.intend():
-            # After a crash, the survey's seal is only at the parties, which would refuse a sum without one of them.
+            # The status has another sum, so this one may be a repetition after a crash. Its clients would then refuse
+            # a sum that lacks one of them, so wait for all.
             away = sorted(set(intent.clients) - context.pods.ready)
             if context.status.secure_sum and away:
                 return _ask(context, current, intent, Collected(pending=away, is_sealed=True))
@@ -278,7 +287,10 @@ def _failure(context: Context, intent: SurveyStatus) -> tuple[Reason, str] | Non
 def _too_large_for_members(context: Context, message: Message) -> Step | None:
     """Return the step that fails the job if it has members, and a request to them cannot carry this message."""
     size = len(message.model_dump_json(by_alias=True).encode())
-    if size <= MAX_MEMBER_BYTES or all(pod.relay is None for pod in context.pods.clients.values()):
+    if size <= MAX_MEMBER_BYTES:
+        return None
+    has_members = any(pod.relay is not None for pod in context.pods.clients.values())
+    if not has_members:
         return None
     cause = f"the columns and their values take {size} bytes, a member accepts {MAX_MEMBER_BYTES}"
     return failed(context, context.status, Reason.TABLE_MISMATCH, f"{cause}; list some in data.parameters.ignore")
@@ -289,7 +301,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     status = context.status
     deadline = after(current.started_at or context.now, context.spec.round_policy.deadline_seconds)
     message = "surveying the tables"
-    if has_on_demand_pods(context.spec):  # each turn has a limit of its own
+    if has_on_demand_pods(context.spec):  # the clients take turns at getting a pod, each with its own time limit
         awaits_deadline = False
         late = skipped_clients(context)
         message += f"; {len(intent.clients) - len(collected.pending)} of {len(intent.clients)} clients have answered"
@@ -330,14 +342,15 @@ def _await_clients(context: Context, gone: Sequence[int], collected: Collected) 
     """Wait for clients that the survey cannot do without, or fail the job if ``onQuorumLoss`` says so."""
     spec = context.spec
     if has_external(context.job):
-        remedy = ""  # every message of a job that waits for members has one
+        remedy = ""  # the status adds a remedy to every message of a job that waits for members
     elif traits(spec).needs_all_sites:
         remedy = f"{algorithm_title(spec)} needs all sites"
     else:
         remedy = "a lower spec.minClients would let it go on"
     parts = (f"the survey waits for {_named(context, gone)}", missing_clients(context), remedy)
     message = "; ".join(filter(None, parts))
-    if spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL and context.pods.displaced.isdisjoint(gone):
+    awaits_evicted_client = not context.pods.displaced.isdisjoint(gone)
+    if spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL and not awaits_evicted_client:
         return failed(context, context.status, Reason.QUORUM_LOST, message)
     status = progressing(context, context.status, Reason.WAITING_FOR_CLIENTS, message, holds=False)
     return Step(status=status, actions=collected.calls)

@@ -46,8 +46,8 @@ def start_task(
 ) -> StartTask:
     """Return the action that asks a pod to train its participants, or to create the initial model in round 0.
 
-    Send the aggregator's deadline, which closes the round. The deadline in the status is too early if the operator was
-    away between intent and opening.
+    The task gets its deadline from ``view``, the aggregator's last answer, since the aggregator closes the round. The
+    deadline in the status is too early if the operator was down between writing it and opening the round.
     """
     base = base_of_round(context.job, current.number)
     clients: tuple[int, ...]
@@ -57,12 +57,12 @@ def start_task(
     else:
         clients = tuple(participants) or (client.index,)
         work = _training_work(context, current, client, clients, base)
-    sender = EACH_CLIENT if len(clients) > 1 else clients[0]
+    sender = EACH_CLIENT if len(clients) > 1 else clients[0]  # a host puts each client in place of this placeholder
     task = StepTask(
         job_uid=context.job.training_uid,
         round=current.number if base else 0,
         clients=clients,
-        destination=upload_destination(context, current, view, UPDATE_PATH, sender, sender),
+        destination=upload_destination(context, current, view, UPDATE_PATH, sender=sender, failing=sender),
         sum_rule=view.sum_rule,
         **work,
     )
@@ -85,7 +85,7 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
         pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
     """
     training = job.spec.training
-    mu = built_in_parameter(job.spec.strategy, "mu", 0.0)  # Li et al., MLSys 2020, equation 2
+    mu = built_in_parameter(job.spec.strategy, "mu", 0.0)  # FedProx: Li et al., MLSys 2020, equation 2
     rate = learning_rate(job.spec, round_number)
     recovery = job.status.divergence.recovery if job.status.divergence else None
     if recovery and round_number >= recovery.round:
@@ -106,11 +106,11 @@ def _initial_work(context: Context, current: CurrentRound, pod: PodView) -> dict
     """Return the fields of the task that creates the initial model."""
     spec = context.spec
     origin = model_origin(context, current.attempt)
-    is_member = pod.relay is not None
-    if is_member and spec.model.init_from is not None:  # a member reaches only its own aggregator
+    is_member = pod.relay is not None  # a client that a site runs itself
+    if is_member and spec.model.init_from is not None:  # it can download only from this job's aggregator
         url = _aggregator_url(context, model_path(INITIAL))
         origin = ModelOrigin(model_url=url, max_model_bytes=spec.model.max_bytes)
-    _, preparation = pooled(context)
+    _, preparation = pooled(context)  # how to encode and scale the columns of tables, from their survey
     return {"origin": origin, "seed": init_seed(seed=spec.seed), "preparation": preparation}
 
 
@@ -121,6 +121,7 @@ def _training_work(
     job = context.job
     number = current.number
     is_masked = is_secure(job.spec)
+    # A pod announces its part of a secure sum at this path, or else uploads the sum of its clients' updates.
     if is_masked:
         sum_path = PARTY_READY_PATH.format(round_number=number, client=pod.index)
     else:
@@ -162,7 +163,10 @@ def party_identities(context: Context, current: CurrentRound) -> dict[int, str] 
 def upload_destination(
     context: Context, current: CurrentRound, view: RoundView, path: str, sender: int | str, failing: int | str
 ) -> Destination:
-    """Return where a sender uploads and reports failures. With an empty ``failing``, it appends the client."""
+    """Return the URLs at which ``sender`` uploads, and at which a failure of the client ``failing`` is reported.
+
+    If ``failing`` is empty, the pod appends the index of the client itself.
+    """
     number = current.number
     remaining = context.spec.round_policy.deadline_seconds if view.seconds_left is None else view.seconds_left
     return Destination(
@@ -181,7 +185,7 @@ def failure_report(context: Context, current: CurrentRound, index: int, reason: 
         job_uid=context.job.training_uid,
         term=context.status.term,
         attempt=current.attempt,
-        boot_id=current.boot_id or "-",
+        boot_id=current.boot_id or "-",  # the run of the aggregator that has the attempt
         reason=reason,
         message=message[:MAX_MESSAGE],
     )

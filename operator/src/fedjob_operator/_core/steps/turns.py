@@ -31,7 +31,7 @@ class _Backlog:
     clients: frozenset[int] = frozenset()
     deadline_seconds: int = 0
     spare: int = 0
-    """The number of clients beyond the quorum."""
+    """The number of clients that the job could do without."""
     awaits_skipped: bool = False
     """True if skipped clients get another turn, after all others."""
 
@@ -42,7 +42,7 @@ def take_turns(context: Context) -> Context | Step:
     if current is None or not has_on_demand_pods(context.spec):
         return context
     backlog = _backlog(context, current)
-    if backlog is None:
+    if backlog is None:  # not known yet
         return context
     if not backlog.clients and current.turns is None:
         return context
@@ -50,7 +50,8 @@ def take_turns(context: Context) -> Context | Step:
     missing = backlog.clients.intersection(context.pods.wanted) - context.pods.lost
     skipped = missing.intersection(turns.skipped)
     pending = missing - skipped
-    since = turns.since if len(pending) == turns.pending else context.now
+    has_progressed = len(pending) != turns.pending
+    since = context.now if has_progressed else turns.since
     turns = Turns(pending=len(pending), since=since, skipped=tuple(sorted(skipped)))
     job = context.job.model_copy(update={"status": _with_turns(context, current, turns)})
     context = replace(context, job=job)
@@ -59,7 +60,7 @@ def take_turns(context: Context) -> Context | Step:
     context = replace(context, pods=plan_pods(context, needing_pods))
     if not pending:
         return context
-    late, limit = _next_to_skip(context, backlog.deadline_seconds, backlog.spare - len(skipped))
+    late, limit = _next_to_skip(context, backlog.deadline_seconds, spare=backlog.spare - len(skipped))
     if limit is None or context.now < limit:
         pods = replace(context.pods, wake_at=earliest(context.pods.wake_at, limit))
         return replace(context, pods=pods)
@@ -90,14 +91,14 @@ def _survey_backlog(context: Context, current: CurrentRound) -> _Backlog:
     survey = context.status.survey
     if current.number > 0 or survey is None:
         return _Backlog()
-    step = conduct(context, current)
+    step = conduct(context, current)  # the survey's next step, only to learn whom it waits for
     if step is None:
         return _Backlog()
     return _Backlog(
         clients=step.unanswered,
         deadline_seconds=context.spec.round_policy.deadline_seconds,
         spare=len(survey.clients) - min_clients(context.spec),
-        awaits_skipped=True,  # the survey drops those that it can do without
+        awaits_skipped=True,  # the survey drops skipped clients if it can, so it needs those that remain
     )
 
 
@@ -106,11 +107,12 @@ def _evaluation_backlog(context: Context, record: RoundRecord) -> _Backlog:
     collected = client_answers(context, record)
     has_metrics = any(answer.metrics for answer in collected.values.values())
     stop_lacks_metrics = spec.stop is not None and not has_metrics
+    is_directed_by_flower = context.seen.direction is not None
     return _Backlog(
         clients=frozenset(collected.pending),
         deadline_seconds=spec.evaluation.deadline_seconds,
         spare=len(context.pods.wanted) - len(context.pods.lost) - min_reports(spec),
-        awaits_skipped=context.seen.direction is not None or stop_lacks_metrics,
+        awaits_skipped=is_directed_by_flower or stop_lacks_metrics,
     )
 
 
@@ -118,10 +120,11 @@ def _next_to_skip(context: Context, deadline_seconds: int, spare: int) -> tuple[
     """Return the clients that hold up the others, and when they are skipped; ``None`` if they are waited for."""
     plan = context.pods
     pods = {index: plan.clients[index] for index in plan.needed if index in plan.clients}
-    # A node without a healthy GPU ends one pod after the other, which is no progress.
-    changes = (pod.since for index, pod in pods.items() if pod.phase is not PodPhase.EXITED or index not in plan.queued)
+    # Queued clients wait for resources. A node without a healthy GPU ends their pods in a row, which is no progress.
+    turned_away = {index for index, pod in pods.items() if pod.phase is PodPhase.EXITED and index in plan.queued}
+    changes = (pod.since for index, pod in pods.items() if index not in turned_away)
     since = last_progress(context, *changes)
-    # A busy trainer may fail its readiness probe, so a client works once it has introduced itself.
+    # A busy trainer may fail its readiness probe, so a client counts as working once it has answered /v1/info.
     running = {index for index, pod in pods.items() if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
     if working := frozenset(index for index in running if pods[index].incarnation in context.seen.infos):
         return working, after(since, deadline_seconds)

@@ -25,15 +25,16 @@ def tables(results: JobResults) -> Iterator[str]:
         yield f"Data of {counted(results.site_count, 'site')} were analysed with {tool}, without pooling their rows."
     if results.model.outcome is not Outcome.NONE:
         yield from _outcome(results)
-    if results.survey.basis is not None:
+    is_private = results.survey.basis is not None
+    if is_private:
         yield "Columns and categories were declared in the manifest."
 
 
 def _outcome(results: JobResults) -> Iterator[str]:
     sites = results.survey.sites
-    time = sites[0].summary.time
-    if time:
-        yield f"The outcome was the time ({time.name}) until {outcome_text(results)}."
+    survival_time = sites[0].summary.time
+    if survival_time:
+        yield f"The outcome was the time ({survival_time.name}) until {outcome_text(results)}."
     else:
         yield f"The outcome was {outcome_text(results)}."
     if any(site.summary.without_label for site in sites):
@@ -52,7 +53,8 @@ def examples(results: JobResults) -> Iterator[str]:
     else:
         yield f"The {unit} of {counted(results.site_count, 'site')} were used with {tool}, without pooling them."
     if results.classes:
-        origin = "declared in the manifest" if sites[0].summary.design.classes else "united by name over the sites"
+        are_declared = bool(sites[0].summary.design.classes)
+        origin = "declared in the manifest" if are_declared else "united by name over the sites"
         yield f"There were {len(results.classes)} classes, {origin}."
     if any(site.summary.without_label for site in sites):
         yield f"{unit.capitalize()} without a class were left out."
@@ -65,7 +67,8 @@ def held_out_rows(results: JobResults) -> Iterator[str]:
     sites = results.survey.sites
     if any(site.summary.held_out for site in sites):
         total = held_out_line(sites, results.final.evaluation_examples).overall
-        count = "Some" if total.count is None or total.is_partial else f"{total.count:,}"
+        is_hidden = total.count is None or total.is_partial
+        count = "Some" if is_hidden else f"{total.count:,}"
         yield f"{count} rows were held out for the metrics, and are not in the estimates."
 
 
@@ -85,10 +88,12 @@ def standardised_inputs(results: JobResults, preparation: Preparation) -> Iterat
         yield f"Any missing numbers were filled with the mean {origin}."
     elif filled_columns(results, preparation):
         yield f"Missing values were filled once, with the mean or the most frequent category {origin}."
-    if any(term.level is None for term in preparation.terms):
+    has_numbers = any(term.level is None for term in preparation.terms)
+    has_categories = any(term.level is not None for term in preparation.terms)
+    if has_numbers:
         units = "; coefficients are given in the units of the files" if results.regression else ""
         yield f"Numbers were standardised by mean and standard deviation {origin}{units}."
-    if any(term.level is not None for term in preparation.terms):
+    if has_categories:
         yield "Categories were coded as indicators, against one reference value each."
     yield from rare_values(results, preparation.inputs)
     if results.is_built_in:
@@ -127,7 +132,8 @@ def rare_values(results: JobResults, features: Sequence[Feature]) -> Iterator[st
     keys = [feature.key for feature in features if OTHER in (feature.levels or ())]
     names = [name_of(columns[key]) for key in keys if key in columns]
     if names:
-        reason = "rare at every site" if results.survey.basis is None else "not listed in the manifest"
+        is_private = results.survey.basis is not None
+        reason = "not listed in the manifest" if is_private else "rare at every site"
         yield f"Values of {', '.join(names)} that are {reason} form {OTHER}."
 
 

@@ -35,13 +35,16 @@ def evaluation(
         yield "The final model was not evaluated."
         return
     yield f"The final model was evaluated on the {results.measured_on}."
-    if "held-out" in results.measured_on:
+    uses_held_out_rows = "held-out" in results.measured_on
+    uses_training_rows = "training" in results.measured_on
+    if uses_held_out_rows:
         yield from _choice_of_held_out(results)
-    if "training" in results.measured_on:
+    if uses_training_rows:
         yield f"Metrics on training {results.unit} are optimistic."
     else:
         yield from optimism
-    if results.is_combined and results.preparation and not results.final.sums:
+    has_survey = results.preparation is not None
+    if results.is_combined and has_survey and not results.final.sums:
         yield f"The overall metrics are combined from those of the sites, not computed over all {results.unit}."
     if results.is_built_in:  # the metrics of a custom trainer may mean anything
         yield from definitions
@@ -49,9 +52,10 @@ def evaluation(
 
 
 def _choice_of_held_out(results: JobResults) -> Iterator[str]:
-    """Describe the data parameters ``split`` and ``group``.
+    """Say how the held-out rows were chosen.
 
-    A site may also name its patients in its own policy. That shows only in its summary, if they have several rows.
+    The data parameter ``split`` names a column that marks them, and ``group`` one that identifies patients. A site may
+    also name the patients' column in its own policy. Its summary shows that only if patients have several rows.
     """
     spec = results.job.spec
     settings = [united_parameters(spec.data, group.data or DataOverride()) for group in spec.client_groups]
@@ -63,7 +67,8 @@ def _choice_of_held_out(results: JobResults) -> Iterator[str]:
         return
     has_group = [data.get("group", data.get("groupPattern")) is not None for data in settings]
     survey = results.survey
-    all_know_patients = survey.basis is None and all(site.summary.patient_rows for site in survey.sites)
+    has_summary_per_site = survey.basis is None
+    all_know_patients = has_summary_per_site and all(site.summary.patient_rows for site in survey.sites)
     if all(has_group) or all_know_patients:
         yield "Whole patients were held out."
     elif any(has_group) or results.has_dependent_rows:
@@ -83,5 +88,6 @@ def _common_definitions(results: JobResults, metrics: Mapping[str, float], *, is
     _, sums = overall_figures(results)
     if not results.has_dependent_rows and auc_interval(metrics.get("auc"), sums):
         yield "The 95 % interval of the AUC is DeLong's, from grouped predictions."
-    if "concordance" in metrics and results.preparation and results.preparation.design.outcome is Outcome.SURVIVAL:
+    is_survival = results.preparation is not None and results.preparation.design.outcome is Outcome.SURVIVAL
+    if "concordance" in metrics and is_survival:
         yield "The concordance compares pairs within a site."

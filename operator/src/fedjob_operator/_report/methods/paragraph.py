@@ -16,14 +16,14 @@ from fedjob_protocol._tables.summary import Outcome
 
 def methods_paragraph(results: JobResults, metrics: Mapping[str, float]) -> str:
     """Return the paragraph; ``metrics`` are the overall metrics that the report shows."""
-    preparation = results.preparation
+    preparation = results.preparation  # how the columns became the model's inputs
     computation = [*training(results), *protection(results)]
     evaluated = evaluation(results, metrics, is_binary=results.is_binary)
-    if results.has_examples:
+    if results.has_examples:  # images or texts
         sentences = [*data.examples(results), *computation, *evaluated]
     elif preparation is None:  # nothing is known about the data
         sentences = [*computation, *evaluated]
-    elif results.model.outcome is Outcome.NONE:
+    elif results.model.outcome is Outcome.NONE:  # an analysis of tables without a model
         sentences = [*data.tables(results), *data.analysed_rows(results, preparation), *computation]
     else:
         inputs = data.standardised_inputs(results, preparation)

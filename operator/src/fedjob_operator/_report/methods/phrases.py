@@ -6,9 +6,10 @@ from fedjob_operator._report.job_results import JobResults
 
 def title(results: JobResults) -> str:
     """Return a title such as "Logistic regression of died = 1 (yes)"."""
-    if results.is_analysis:
+    if results.is_analysis:  # no model was trained or fitted
         return f"Analysis with {results.job.spec.strategy.name}"
-    if results.survey.sites and not results.has_examples:
+    has_tables = bool(results.survey.sites) and not results.has_examples
+    if has_tables:
         return f"{model_title(results)} of {outcome_text(results)}"
     return model_title(results)
 
@@ -19,15 +20,18 @@ def model_title(results: JobResults) -> str:
 
 
 def outcome_text(results: JobResults) -> str:
-    """Name the label of a job on tables, with the values that count as yes: they fix the direction of the ratios."""
+    """Name the label of a job on tables with the values that count as yes, as in "stage = III or IV".
+
+    Without those values, a reader could not tell which way an odds ratio points.
+    """
     sites = results.survey.sites
     label = sites[0].summary.label.name
-    if label.isdigit():
+    if label.isdigit():  # a position, in place of a name
         label = f"column {label}"
     if results.preparation is None:
         return label
     positive = results.preparation.design.positive or ()
-    if not positive and len(results.classes) == 2:
+    if not positive and len(results.classes) == 2:  # by default, the second class counts as yes
         positive = results.classes[1:]
     column = {site.name: site.summary.label for site in sites}
     values = " or ".join(spelling(column, key) for key in positive)

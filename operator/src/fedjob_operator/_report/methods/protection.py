@@ -10,24 +10,27 @@ from fedjob_protocol._tables.summary import Basis
 
 def omissions(results: JobResults) -> Iterator[str]:
     """Say which of the usual tables the report lacks because of the job's privacy settings."""
-    if results.survey.basis is Basis.MANIFEST:
+    has_no_statistics = results.survey.basis is Basis.MANIFEST
+    has_secure_aggregation = bool(privacy_of(results.job).min_parties)
+    if has_no_statistics:
         yield (
             "There is no table of characteristics: exact counts and means would defeat differential privacy, so no "
             "site has told any."
         )
-    elif privacy_of(results.job).min_parties:
+    elif has_secure_aggregation:
         yield "This report shows totals only: with secure aggregation, no site has told its own statistics or metrics."
 
 
 def protection(results: JobResults) -> Iterator[str]:
     """Describe the job's privacy measures for the section "Methods"."""
     privacy = privacy_of(results.job)
-    if privacy.min_parties:
+    has_secure_aggregation = bool(privacy.min_parties)
+    if has_secure_aggregation:
         yield (
             f"The sites masked their contributions (secure aggregation, at least {privacy.min_parties} parties), so "
             "the server learned only totals, and the number of examples of each site."
         )
-    if privacy.unit is None:
+    if privacy.unit is None:  # no differential privacy, whose unit is a record or a client
         return
     yield (
         f"Training was differentially private for each {privacy.unit.lower()}, with epsilon "

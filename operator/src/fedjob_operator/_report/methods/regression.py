@@ -18,14 +18,15 @@ from fedjob_protocol._tables.summary import Basis, ColumnSummary
 
 
 def caveats(results: JobResults) -> Iterator[str]:
-    """Yield the lines below the coefficients: how they differ from those of all complete rows, and their limits."""
+    """Yield the lines below the coefficients: which rows were held out or filled, and the `limitations`."""
     if not results.regression or results.preparation is None:
         return
     yield from held_out_rows(results)
     if filled := filled_columns(results, results.preparation):
         yield f"Gaps in {shortened(filled, 8)} were filled with the mean or the most frequent category."
     yield from limitations(results)
-    if results.survey.basis is not Basis.MANIFEST:
+    has_differential_privacy = results.survey.basis is Basis.MANIFEST
+    if not has_differential_privacy:  # a formula needs exact sums
         yield "To estimate effects from all complete rows, with nothing filled or shrunk, use fedjob init --formula."
 
 
@@ -37,7 +38,7 @@ def limitations(results: JobResults) -> Iterator[str]:
     fit = results.final.fit
     if spec.privacy and spec.privacy.differential:
         yield "Clipping biases the estimates, and they include random noise. They have no intervals or p values."
-    elif fit is None:
+    elif fit is None:  # trained for a number of rounds, without standard errors
         yield (
             "The estimates are those of the last round and may not have converged. They have no intervals or p values, "
             "which need the strategy Newton."
@@ -68,7 +69,9 @@ def assumptions(results: JobResults) -> Iterator[str]:
 
 
 def _intercepts(results: JobResults, preparation: Preparation) -> str:
-    if results.survey.basis is not None:  # totals do not tell whether a column is the site
+    """Say whether the model lets the sites differ in their baseline, which a column such as the hospital does."""
+    has_summary_per_site = results.survey.basis is None
+    if not has_summary_per_site:  # totals do not tell whether a column is the site
         return "No term for the site was added to the columns"
     names = [name_of(column) for column in input_columns(results, preparation) if _is_site_level(results, column)]
     if names:
@@ -77,13 +80,14 @@ def _intercepts(results: JobResults, preparation: Preparation) -> str:
 
 
 def _is_site_level(results: JobResults, column: BySite) -> bool:
-    """Return whether a column has one value at each site that is large enough to describe it."""
+    """Return whether a column is constant within each site. Sites with too few rows to summarise it are ignored."""
     summaries = [column[site.name] for site in results.survey.sites if site.summary.rows >= site.summary.min_cell]
     return bool(summaries) and all(map(_is_constant, summaries))
 
 
 def _is_constant(summary: ColumnSummary) -> bool:
-    if summary.has_rare or summary.is_masked or len(summary.levels) > 1:
+    has_withheld_values = summary.has_rare or summary.is_masked
+    if has_withheld_values or len(summary.levels) > 1:
         return False
     mean, deviation = spread([summary])
-    return deviation <= 1e-12 * abs(mean)
+    return deviation <= 1e-12 * abs(mean)  # zero, but for rounding errors

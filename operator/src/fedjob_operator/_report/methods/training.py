@@ -30,10 +30,14 @@ def training(results: JobResults) -> Iterator[str]:
         yield "Training started from an earlier model."
     yield from assumptions(results)
     if fit and fit.estimates:
-        law = "the normal distribution" if fit.degrees_of_freedom is None else "Student's t"
+        uses_student_t = fit.degrees_of_freedom is not None
+        distribution = "Student's t" if uses_student_t else "the normal distribution"
         is_weighted = results.preparation is not None and bool(results.preparation.class_weights)
         errors = " and sandwich standard errors" if is_weighted else ""
-        yield f"Wald 95 % intervals and two-sided p values use {law}{errors}, without correction for multiple tests."
+        yield (
+            f"Wald 95 % intervals and two-sided p values use {distribution}{errors}, "
+            "without correction for multiple tests."
+        )
 
 
 def _algorithm(results: JobResults) -> str:
@@ -43,13 +47,15 @@ def _algorithm(results: JobResults) -> str:
 
 
 def _trained(results: JobResults) -> str:
-    updates = [len(record.contributors) for record in results.records[1:]]
+    training_rounds = results.records[1:]  # round 0 only creates the model
+    updates = [len(record.contributors) for record in training_rounds]
     fewest = min(updates, default=0)
     most = max(updates, default=0)
     clients = counted(most, "client")
     if fewest < most:
         clients = f"{fewest} to {clients}"
-    model = "The model" if results.has_examples else model_title(results)
+    has_images_or_texts = results.has_examples
+    model = "The model" if has_images_or_texts else model_title(results)
     return (
         f"{model} was trained with {_algorithm(results)} for {counted(results.final.round, 'round')}, "
         f"each with the updates of {clients} (seed {results.job.spec.seed})."
