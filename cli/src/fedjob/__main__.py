@@ -10,6 +10,7 @@ from fedjob_protocol._runtime.user import user_variables
 def main(program: str = "fedjob") -> None:
     """Run the command line."""
     escape_unencodable_output()
+    # A container's user may have neither an account nor a home folder, which libraries expect.
     os.environ.update(user_variables(os.environ))
     cli(prog_name=program)
 

@@ -53,7 +53,7 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
 
     def _render_traceback_(self) -> list[str]:
         """Return the lines for IPython: the caller's frames without ours, and the text."""
-        frames = list(walk_tb(self.__traceback__))[1:]
+        frames = list(walk_tb(self.__traceback__))[1:]  # the first frame is IPython's own
         callers = [(frame, line) for frame, line in frames if not is_our_module(frame.f_globals.get("__name__") or "")]
         lines = [f"line {caller.lineno}: {caller.line}" for caller in StackSummary.extract(iter(callers))]
         return [*lines, f"{type(self).__name__}: {self}"]
@@ -61,6 +61,7 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
     @override
     def format_message(self) -> str:
         """Return the text that the command line prints."""
+        # The traceback moves to the top, so that the message is the last thing on the screen.
         text = str(self).removesuffix(self.traceback).rstrip()
         return f"{self.traceback.rstrip()}\nfedjob: {text}".lstrip()
 

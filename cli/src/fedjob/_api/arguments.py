@@ -53,7 +53,10 @@ class ClusterArguments(TypedDict, total=False):
 
 
 def plan_of(home: Path, code: Code, folder: StrPath | None, arguments: RunArguments, *, resume: bool) -> Plan:
-    """Return the options of a run. Its paths are absolute, since the caller may change its folder meanwhile."""
+    """Return the options of a run. Its paths are absolute, since the caller may change its folder meanwhile.
+
+    Data paths are relative to ``home``. ``folder`` gets the run's files; ``None`` leaves the choice to the engine.
+    """
     _check_names(arguments, RunArguments.__optional_keys__)
     certificate = absolute(arguments.get("tls_cert"))
     key = absolute(arguments.get("tls_key"))
@@ -73,7 +76,9 @@ def plan_of(home: Path, code: Code, folder: StrPath | None, arguments: RunArgume
 
 def patterns_of(patterns: StrPath | Iterable[StrPath]) -> tuple[str, ...]:
     """Return one glob pattern or several as texts."""
-    return tuple(map(str, [patterns] if isinstance(patterns, str | os.PathLike) else patterns))
+    if isinstance(patterns, str | os.PathLike):
+        return (str(patterns),)
+    return tuple(map(str, patterns))
 
 
 def cluster_of(arguments: ClusterArguments) -> Cluster:

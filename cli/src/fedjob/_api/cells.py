@@ -24,6 +24,7 @@ import numpy as np
 from fedjob._errors import UsageError
 
 MAIN: Final = frozenset({"__main__", "__mp_main__"})
+"""The module names of a notebook or a script; the second is used in a child process of ``multiprocessing``."""
 MAX_CONSTANT: Final = 2000
 """Longest constant in characters. A longer one is probably data, which must not travel as code."""
 Definition: TypeAlias = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
@@ -54,6 +55,8 @@ def module_source(trainer: Any) -> str:
 
 
 class _Module:
+    """The generated module, collected from the notebook's ``namespace``. Errors call the class ``title``."""
+
     def __init__(self, title: str, namespace: dict[str, Any]) -> None:
         self._title = title
         self._globals = namespace
@@ -64,25 +67,29 @@ class _Module:
         """Classes that only the bodies of functions use. They come later, as they may be subclasses."""
 
     def check_current(self, value: Any) -> None:
-        first, *others = value.__qualname__.split(".")
-        current = functools.reduce(lambda owner, name: getattr(owner, name, None), others, self._globals.get(first))
+        """Refuse a class or function whose name has since been given to another, as by running its cell again."""
+        outermost, *inner_names = value.__qualname__.split(".")
+        current = self._globals.get(outermost)
+        for name in inner_names:
+            current = getattr(current, name, None)
         if value.__module__ in MAIN and current is not value:
             raise refusal(self._title, f"{value.__qualname__} was defined again; run the cells that use it again")
 
     def add(self, name: str) -> None:
+        """Add the statements that give a global its present value, after those that they depend on."""
         if name in self._known or name not in self._globals:  # a builtin, or an error that the client will report
             return
         self._known.add(name)
         value = self._globals[name]
         home = getattr(value, "__module__", None)
-        defined_name = getattr(value, "__qualname__", "<")
+        defined_name = getattr(value, "__qualname__", "<")  # the default is the name of no global
         if inspect.ismodule(value) and value.__name__ not in MAIN:
             self.imports.add(f"import {value.__name__}" + ("" if value.__name__ == name else f" as {name}"))
         elif (text := self._constant(value)) is not None:
             self.parts.append(f"{name} = {text}")
         elif home in MAIN and defined_name == name:
             self._define(value)
-        elif home in MAIN and self._globals.get(defined_name) is value:
+        elif home in MAIN and self._globals.get(defined_name) is value:  # an alias, as after `Net = SmallNet`
             self.add(defined_name)
             self.parts.append(f"{name} = {defined_name}")
         elif statement := self._import_of(name, value):
@@ -93,8 +100,9 @@ class _Module:
     def _add_settings(self, name: str, value: Any) -> None:
         """Add an instance of one of the notebook's dataclasses, if all its attributes are constants."""
         kind = type(value)
-        is_own = dataclasses.is_dataclass(kind) and kind.__module__ in MAIN
-        texts = {key: self._constant(item) for key, item in getattr(value, "__dict__", {}).items()} if is_own else {}
+        texts: dict[str, str | None] = {}
+        if dataclasses.is_dataclass(kind) and kind.__module__ in MAIN:
+            texts = {key: self._constant(item) for key, item in getattr(value, "__dict__", {}).items()}
         if not texts or None in texts.values():
             raise refusal(self._title, f"it uses the global {name}, of type {kind.__name__}")
         self.check_current(kind)
@@ -103,7 +111,7 @@ class _Module:
         self.parts.append(f"{name} = object.__new__({kind.__qualname__})\n{name}.__dict__.update({values})")
 
     def _constant(self, value: Any) -> str | None:
-        """Return an expression for a small, plain value."""
+        """Return an expression for a small, plain value; ``None`` for any other value."""
         kind = type(value)
         if isinstance(value, PurePath):
             self.imports.add("import pathlib as _pathlib")
@@ -119,12 +127,13 @@ class _Module:
         try:
             is_same = ast.literal_eval(text) == value
         except (ValueError, SyntaxError):
-            return f"float({text!r})" if kind is float else None
+            return f"float({text!r})" if kind is float else None  # nan and inf have no literal
         if kind is set and value:  # its order differs between processes
             text = "{" + ", ".join(sorted(map(repr, value))) + "}"
         return text if is_same else None
 
     def _import_of(self, name: str, value: Any) -> str | None:
+        """Return a statement that imports a value: as the notebook did, or else from the module that defines it."""
         statements = (node for _, tree in self._cells for node in ast.walk(tree) if isinstance(node, ast.ImportFrom))
         origins = [
             (node.module, alias.name)
@@ -144,18 +153,22 @@ class _Module:
     def _cells(self) -> list[tuple[str, ast.Module]]:
         """The sources of the notebook or script, newest first."""
         texts = [
-            *reversed(self._globals.get("_ih", ())),
+            *reversed(self._globals.get("_ih", ())),  # IPython's history of inputs
             "".join(linecache.getlines(self._globals.get("__file__", ""))),
         ]
         return [(text, _parsed(text)) for text in texts]
 
     def _define(self, value: Any) -> None:
+        """Add the source of a class or function, with the globals that it uses."""
         text, node = self._find(value)
-        first = min(inner.lineno for inner in (node, *node.decorator_list))
-        source = ast.unparse(node) if node.col_offset else "\n".join(text.split("\n")[first - 1 : node.end_lineno])
-        eager = _globals_of(symtable.symtable(ast.unparse(_without_bodies(node)), "", "exec"))
+        if node.col_offset:  # indented, as below an `if`, so its lines cannot be copied
+            source = ast.unparse(node)
+        else:
+            first_line = min(inner.lineno for inner in (node, *node.decorator_list))
+            source = "\n".join(text.split("\n")[first_line - 1 : node.end_lineno])
+        used_at_definition = _globals_of(symtable.symtable(ast.unparse(_without_bodies(node)), "", "exec"))
         used = _globals_of(symtable.symtable(source, "", "exec"))
-        later = {name for name in used - eager if inspect.isclass(self._globals.get(name))}
+        later = {name for name in used - used_at_definition if inspect.isclass(self._globals.get(name))}
         for name in sorted(used - later):
             self.add(name)
         self.pending += sorted(later)
@@ -169,7 +182,7 @@ class _Module:
     def _find(self, value: Any) -> tuple[str, Definition]:
         """Return the cell and the statement that defined a value. The code of a function knows its cell and line."""
         members = vars(value).values() if inspect.isclass(value) else [value]
-        codes = [code for member in members if (code := _code_of(member)) and _is_part(code, value)]
+        codes = [code for member in members if (code := _code_of(member)) and _is_written_in(code, value)]
         cells = self._cells
         if codes:
             text = "".join(linecache.getlines(codes[0].co_filename))
@@ -178,9 +191,9 @@ class _Module:
             definitions = [
                 node for node in ast.walk(tree) if isinstance(node, Definition) and node.name == value.__name__
             ]
-            if codes:
-                ends = [node for node in definitions if codes[0].co_firstlineno <= (node.end_lineno or 0)]
-                definitions = sorted(ends, key=lambda node: node.lineno)[:1]
+            if codes:  # the right definition is the first that does not end before the function starts
+                candidates = [node for node in definitions if codes[0].co_firstlineno <= (node.end_lineno or 0)]
+                definitions = sorted(candidates, key=lambda node: node.lineno)[:1]
             if len(definitions) == 1:
                 return text, definitions[0]
             if definitions:
@@ -188,7 +201,10 @@ class _Module:
         raise refusal(self._title, f"this interpreter has not kept the source of {value.__name__}")
 
     def _changes(self, value: Any, node: Definition) -> Iterator[str]:
-        """Yield assignments of the constants that the source alone may set differently."""
+        """Yield assignments that restore a class's constants, such as one that ``Net.rate = 0.1`` has changed later.
+
+        Other changes, such as a replaced method, cannot be restored, and are refused.
+        """
         if not isinstance(node, ast.ClassDef):
             self._check_defaults(value, node)
             return
@@ -197,21 +213,26 @@ class _Module:
         methods = {statement.name: statement for statement in node.body if isinstance(statement, ast.FunctionDef)}
         assigned = {ast.unparse(statement) for statement in node.body if isinstance(statement, ast.Assign)}
         scope = symtable.symtable(ast.unparse(node), "", "exec").get_children()[-1]
+        # Metaclasses, decorators and NamedTuple add attributes of their own, which are not the user's changes.
         is_plain = type(value) in {type, abc.ABCMeta} and not node.decorator_list and not issubclass(value, tuple)
         for name, member in vars(value).items():
             code = _code_of(member)
             text = None if name.startswith("__") else self._constant(member)
-            if name in methods and code and _is_part(code, value):
+            is_public = not name.startswith("_")
+            if name in methods and code and _is_written_in(code, value):
                 self._check_defaults(member, methods[name])
             elif text is not None:
-                if f"{name} = {text}" not in assigned and (is_plain or not name.startswith("_")):
+                is_in_source = f"{name} = {text}" in assigned
+                if not is_in_source and (is_plain or is_public):
                     yield f"{node.name}.{name} = {text}"
-            elif (name in methods and not methods[name].decorator_list) or (
-                is_plain and not name.startswith("_") and name not in scope.get_identifiers()
-            ):
-                raise refusal(self._title, f"{node.name}.{name} was set outside the class")
+            else:
+                is_replaced_method = name in methods and not methods[name].decorator_list
+                is_added = is_plain and is_public and name not in scope.get_identifiers()
+                if is_replaced_method or is_added:
+                    raise refusal(self._title, f"{node.name}.{name} was set outside the class")
 
     def _check_defaults(self, function: Any, node: ast.FunctionDef | ast.AsyncFunctionDef) -> None:
+        """Refuse ``def fit(rate=RATE)`` if ``RATE`` has changed since: the module would have the new default."""
         function = inspect.unwrap(function)
         values = [
             *(getattr(function, "__defaults__", None) or ()),
@@ -235,7 +256,7 @@ def _code_of(member: Any) -> CodeType | None:
     return getattr(inspect.unwrap(member.fget if isinstance(member, property) else member), "__code__", None)  # type: ignore[arg-type]
 
 
-def _is_part(code: CodeType, value: Any) -> bool:
+def _is_written_in(code: CodeType, value: Any) -> bool:
     """Return whether a function was written in a definition, and not generated or attached later."""
     return bool(code.co_qualname.partition(".")[0] == value.__name__)
 

@@ -49,12 +49,12 @@ class Federation:
     def sites(self) -> Records[FederationView]:
         """Return a record for each site: its state, its data, and whether it has confirmed the keys."""
         view = self._hub.view()
-        return Records(site_rows(view, self._hub.catalogue()), view, job_lines(view))
+        return Records(site_rows(view, self._hub.catalogue()), details=view, notes=job_lines(view))
 
     def catalogue(self) -> Records[Catalogue]:
         """Return a record for each offered column, or several if sites differ. `notes` has the sites' policies."""
         catalogue = self._hub.catalogue()
-        return Records(column_rows(catalogue), catalogue, term_lines(catalogue))
+        return Records(column_rows(catalogue), details=catalogue, notes=term_lines(catalogue))
 
     def invite(self, *sites: str, out: StrPath = ".") -> list[Path]:
         """Write `SITE.invitation` to the folder `out`, and return the files. Anyone who has one can join with it."""
@@ -114,11 +114,13 @@ class Federation:
                 tables=(), parameters=data_parameters, folder=Path.cwd(), model=model, privacy=privacy, study=study
             )
         else:
-            others = [*data_parameters, *study]
+            table_options = [*data_parameters, *study]
             if model is not None:
-                others.append("model")
-            if others:
-                raise UsageError(f"{others[0]} cannot be used with base, since the sites describe their data; omit it")
+                table_options.append("model")
+            if table_options:
+                raise UsageError(
+                    f"{table_options[0]} cannot be used with base, since the sites describe their data; omit it"
+                )
             request = OfferedExamplesRequest(base=base, lora=lora, privacy=privacy)
         draft = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
         job = Job.from_dict(with_baseline(draft.document, is_wanted=local_baseline)).replace(name=name)
@@ -135,10 +137,12 @@ class Federation:
         The job keeps running after this process ends.
         """
         check_federation(job._job, self.name)
-        if self._where:
+        is_on_cluster = bool(self._where)
+        if is_on_cluster:
             return job.submit(**self._where)
-        plan = plan_of(job.folder, job._code, None, {}, resume=False)
-        return Run(hand_over(job._job, plan, observer().continuation), code=job._code)
+        plan = plan_of(job.folder, job._code, folder=None, arguments={}, resume=False)
+        run_folder = hand_over(job._job, plan, observer().continuation)
+        return Run(run_folder, code=job._code)
 
     @override
     def __repr__(self) -> str:

@@ -59,7 +59,8 @@ class FlowerApp:
     def to_job(self) -> Job:
         """Return the job that runs the app without its `ServerApp`, as on a cluster."""
         document = self._options.document()
-        caution(left_out(document["metadata"].get("annotations", {})))
+        omitted_parts = left_out(document["metadata"].get("annotations", {}))
+        caution(omitted_parts)  # warns of each
         return Job.from_dict(document, folder=self._options.folder)
 
     @override

@@ -23,7 +23,7 @@ def open(target: StrPath, **where: Unpack[ClusterArguments]) -> Run:
     [kept volume](../operate/backup.md#reading-the-model-of-a-deleted-job).
     """
     source = results_of(os.fspath(target), cluster_of(where)) if where else RunFolder(local_path(target).absolute())
-    source.load()
+    source.load()  # raises if there is no such job
     return Run(source)
 
 
@@ -42,7 +42,7 @@ def doctor(**where: Unpack[ClusterArguments]) -> Records[None]:
 
     `status` is `ok`, `fix`, or `skipped` for a check that could not be done, usually for lack of a permission.
     """
-    return Records([finding.document() for finding in check_cluster(cluster_of(where))], None)
+    return Records([finding.document() for finding in check_cluster(cluster_of(where))], details=None)
 
 
 def fetch_data(name: str, dir: StrPath | None = None, *, mirror: str | None = None) -> Path:

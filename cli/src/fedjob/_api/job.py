@@ -3,6 +3,9 @@
 A job keeps its manifest twice: as the *document* that the user wrote, without defaults, and as the validated resource.
 Its *code* is the folder of the user's modules, with the classes from notebook cells as source. Starting it returns a
 `Run`.
+
+A *draft* is a manifest that fedjob writes from the user's data, with notes on its choices. The *traits* of a user's
+algorithm say what it needs, such as all sites in every round; they are found by importing it in a child process.
 """
 
 import copy
@@ -74,11 +77,17 @@ class _Shortcuts(NamedTuple):
     vectorize: bool | None
 
 
+def _json_value(value: object) -> Any:
+    """Convert a value, such as a NumPy integer, to a type that a manifest can hold."""
+    return merged(document=None, changes=value, model=None)
+
+
 def _table_parameters(parameters: Mapping[str, Any]) -> dict[str, Any]:
     """Return parameters as a manifest has them, where a single name may stand for a list."""
     data: dict[str, Any] = merged({}, parameters, DATA_SETS[TABLE])
-    for listed in data.keys() & {"positive", "ignore", "categorical", "describe"}:
-        data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
+    for name in data.keys() & {"positive", "ignore", "categorical", "describe"}:
+        if not isinstance(data[name], list):
+            data[name] = [data[name]]
     return data
 
 
@@ -86,7 +95,7 @@ def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dic
     """Return the parameters of the tables, and those of the study."""
     _refuse_fields(parameters, "tables")
     data = _table_parameters(parameters)
-    of_study = {*field_names(StudyParameters)} - {"positive"}
+    of_study = {*field_names(StudyParameters)} - {"positive"}  # tables have a parameter of that name too
     study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
     return data, study
 
@@ -98,6 +107,7 @@ def _refuse_fields(parameters: Mapping[str, Any], data: str) -> None:
 
 def _examples_request(data: str, paths: Any, base: StrPath, parameters: Mapping[str, Any]) -> ExamplesRequest:
     _refuse_fields(parameters, data)
+    # A mapping or a DataFrame is kept whole and refused below; listing it would take its keys for paths.
     listed = [paths] if isinstance(paths, str | os.PathLike | Mapping) or hasattr(paths, "to_csv") else list(paths)
     if not all(isinstance(path, str | os.PathLike) for path in listed):
         raise UsageError(f"{data} is a list of paths, one for each site, since each client reads its own")
@@ -144,15 +154,16 @@ class Job:
         vectorize: bool | None = None,
         **spec: Any,
     ) -> None:
-        start = {"model": {"name": "own"}} if trainer else {}
-        self._document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {}, "spec": start}
+        initial_spec = {"model": {"name": "own"}} if trainer else {}  # a trainer brings its model, so any name does
+        self._document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {}, "spec": initial_spec}
         self.folder = local_path(folder).resolve()
         self.notes = ()
         self._code = Code(self.folder)
-        if clients is None and not {"client_groups", "clientGroups"} & spec.keys():
+        has_groups = "client_groups" in spec or "clientGroups" in spec
+        if clients is None and not has_groups:
             raise UsageError("a job needs clients=N, or client_groups=[…]; to read a manifest, use Job.from_yaml")
         shortcuts = _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod, vectorize)
-        self._change((), shortcuts, spec)
+        self._change(overrides=(), shortcuts=shortcuts, spec=spec)
 
     @classmethod
     def from_dict(cls, document: Mapping[str, Any], *overrides: str, folder: StrPath = ".") -> Self:
@@ -161,7 +172,7 @@ class Job:
         job.folder = local_path(folder).resolve()
         job.notes = ()
         job._code = Code(job.folder)
-        job._accept(apply_overrides(job_document(dict(document), "the manifest"), overrides))
+        job._set_manifest(apply_overrides(job_document(dict(document), "the manifest"), overrides))
         return job
 
     @classmethod
@@ -207,12 +218,12 @@ class Job:
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
         data, study = split_parameters({"formula": formula, **parameters})
+        # A DataFrame is kept whole and refused below; listing it would take its columns for files.
         files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
         if not all(isinstance(file, str | os.PathLike) for file in files):
             raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
-        if sites is not None and not (
-            isinstance(sites, Mapping) and all(isinstance(value, Mapping) for value in sites.values())
-        ):
+        is_by_site = isinstance(sites, Mapping) and all(isinstance(value, Mapping) for value in sites.values())
+        if sites is not None and not is_by_site:
             raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
         request = TablesRequest(
             tables=[location(cast("StrPath", file)) for file in files],
@@ -364,16 +375,17 @@ class Job:
         if vectorize is not None:
             document = merged(document, {"spec": {"training": {"vectorize": vectorize}}}, FederatedJob)
         groups = document["spec"].setdefault("clientGroups", [{"name": "clients"}])
+        # Groups of a wrong type are skipped here; the validation at the end reports them.
         groups = [group for group in groups if isinstance(group, dict)] if isinstance(groups, list) else []
         if clients is not None:
             if len(groups) != 1:
                 raise UsageError(f'clients= needs one group, but there are {len(groups)}; use "{_REPLICAS}={clients}"')
-            groups[0]["replicas"] = merged(None, clients, None)
+            groups[0]["replicas"] = _json_value(clients)
         for group in groups:
             if clients_per_pod is not None and group.get("external") is None:
-                group["clientsPerPod"] = merged(None, clients_per_pod, None)
+                group["clientsPerPod"] = _json_value(clients_per_pod)
             self._set_trainer(group, trainer or group.get("trainer"))
-        self._accept(apply_overrides(document, overrides))
+        self._set_manifest(apply_overrides(document, overrides))
 
     def _set_trainer(self, group: dict[str, Any], trainer: object) -> None:
         if isinstance(trainer, str):
@@ -381,7 +393,8 @@ class Job:
         elif trainer is not None:
             group["trainer"], self._code = locate(trainer, self._code)
 
-    def _accept(self, document: dict[str, Any]) -> None:
+    def _set_manifest(self, document: dict[str, Any]) -> None:
+        """Validate and keep a manifest, and drop the notebook classes that it does not name."""
         self._job = check_document(document)
         self._document = {name: value for name, value in document.items() if name != "status"}
         used = {f"{module}.py" for module in own_modules(self._job)}
@@ -397,7 +410,7 @@ class Job:
         A class that was defined in a notebook cell is saved as a module beside the file. Relative paths are not
         adjusted, so save the file in the job's `folder`.
         """
-        text = manifest_text(self._document, [], [])
+        text = manifest_text(self._document, above=[], below=[])
         if file is not None:
             with file_errors(path := local_path(file)):
                 path.write_text(text, encoding="utf-8")
@@ -413,7 +426,7 @@ class Job:
         warns of known privacy leaks. A job for a federation is checked against the federation's catalogue; pass
         `ClusterArguments` if the federation is on a cluster.
         """
-        job, problems = probed(self._job, self._code, self.folder)
+        job, problems = probed(self._job, self._code, self.folder)  # adds the algorithm's traits
         with self._code.import_path() as path:
             problems += validated(job, self.folder, path)
         try:
@@ -422,7 +435,7 @@ class Job:
             if error.reason != NO_HUB:
                 raise
             problems.append(Problem("spec.clientGroups", f"{UNCHECKED_CATALOGUE}: {error.message}"))
-        if job.spec.strategy.traits and not self.spec.strategy.traits:
+        if job.spec.strategy.traits and not self.spec.strategy.traits:  # found, but not written in the manifest
             inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
         if budget := self.budget():
             tell(budget)
@@ -459,7 +472,7 @@ class Job:
         job = self._checked_here()
         with self._code.import_path() as path:
             survey = rehearse(job, self.folder, import_path=path).survey
-        return Records(survey_rows(survey), survey, findings(survey))
+        return Records(survey_rows(survey), details=survey, notes=findings(survey))
 
     def _checked_here(self) -> FederatedJob:
         job = with_traits(self._job, self._code, self.folder)

@@ -43,13 +43,17 @@ class Model(Mapping[str, NDArray[Any]]):
     def __init__(self, source: Source, which: str | None) -> None:
         self._job = source.load()
         check_has_model(source, self._job)
-        if which == "best" and self._job.status.volume and not self._job.status.best:  # its objective may be unknown
-            which = str(max((record.round for record in source.rounds(self._job) if record.best), default=which))
+        continues_volume = self._job.status.volume is not None
+        if which == "best" and continues_volume and not self._job.status.best:
+            # The objective of the job that wrote the volume may be unknown, but its log marks each new best round.
+            best_rounds = [record.round for record in source.rounds(self._job) if record.best]
+            if best_rounds:
+                which = str(max(best_rounds))
         self.round = choose_round(self._job, which)
         self._records = source.rounds(self._job)
-        known = next((record.digest for record in self._records if record.round == self.round), None)
-        self._data, _, self._header = read_model(source, self._job, self.round, known)
-        self.digest = known or sha256_of(self._data)
+        committed_digest = next((record.digest for record in self._records if record.round == self.round), None)
+        self._data, _, self._header = read_model(source, self._job, self.round, committed_digest)
+        self.digest = committed_digest or sha256_of(self._data)
         self._own: OwnModel | None = None
 
     def _become_own(self, source: Source, client: str | int, state_dir: Path | None, *, is_alone: bool) -> None:
@@ -73,14 +77,17 @@ class Model(Mapping[str, NDArray[Any]]):
             owner += f", {self._own.client} alone" if self._own.is_alone else f", {self._own.client}"
         return f"Model of {owner}, round {self.round}"
 
-    def _as(self, kind: str) -> Mapping[str, NDArray[Any]]:
+    def _arrays_for(self, kind: str) -> Mapping[str, NDArray[Any]]:
+        """Return the tensors for a format: as committed for safetensors, otherwise in the trainer's own types."""
         arrays: Mapping[str, NDArray[Any]] = decode(self._data)[0]
-        description = self._records[0].description if self._records and kind != "safetensors" else None
-        return restored(arrays, description, with_constants=kind == "pt") if description else arrays
+        description = self._records[0].description if self._records else None  # round 0 describes the model
+        if kind == "safetensors" or not description:
+            return arrays
+        return restored(arrays, description, with_constants=kind == "pt")
 
     @cached_property
     def _arrays(self) -> dict[str, NDArray[Any]]:
-        return {name: np.array(array) for name, array in self._as("npz").items()}
+        return {name: np.array(array) for name, array in self._arrays_for("npz").items()}
 
     def _card(self, arrays: Mapping[str, Any]) -> dict[str, Any]:
         job = self._job
@@ -95,7 +102,7 @@ class Model(Mapping[str, NDArray[Any]]):
 
     def state_dict(self) -> dict[str, Any]:
         """Return tensors for PyTorch's `load_state_dict`. Personal layers are only in a client's personal model."""
-        return as_tensors(self._as("pt"))
+        return as_tensors(self._arrays_for("pt"))
 
     def save(self, file: StrPath | None = None, *, format: str | None = None, force: bool = False) -> str:
         """Write the model as it was committed, and its card to `FILE.json`; return the file.
@@ -118,8 +125,9 @@ class Model(Mapping[str, NDArray[Any]]):
             suffix = added_format.suffix
         path = self._file_location(file or f"{self._name}{suffix}")
 
-        arrays = self._as(kind)
+        arrays = self._arrays_for(kind)
         description = self._records[0].description if self._records else None
+        # A LoRA adapter that is saved under the file name that PEFT looks for also gets PEFT's configuration.
         adapter = None
         if kind == "safetensors" and description and is_adapter_file(path, description):
             adapter = description
@@ -141,7 +149,8 @@ class Model(Mapping[str, NDArray[Any]]):
         if not isinstance(path, Path):
             return path
         folder = export_of(self._job).suggested_folder(self._job)
-        if folder and (path.is_dir() or os.fspath(file).endswith("/")):
+        means_folder = path.is_dir() or os.fspath(file).endswith("/")
+        if folder and means_folder:
             raise UsageError(f"{path} is a folder; name a file, or use {option('--format', folder.format)}")
         if path.is_dir():
             raise UsageError(f"{path} is a folder; name a file")
@@ -149,7 +158,7 @@ class Model(Mapping[str, NDArray[Any]]):
 
     def _save_folder(self, folder_format: FolderFormat, folder: StrPath | None, *, force: bool) -> str:
         path = local_path(folder or self._name)
-        card = self._card(self._as("safetensors"))
+        card = self._card(self._arrays_for("safetensors"))
         folder_format.write(self._job, self._data, self.digest, card, path, force=force, is_own=self._own is not None)
         return str(path)
 

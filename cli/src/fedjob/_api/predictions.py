@@ -36,15 +36,16 @@ def input_file(inputs: Any, *, by_name: bool) -> Iterator[Location | None]:
 
 
 def _write(inputs: Any, folder: Path, *, by_name: bool) -> Path:
+    """Write inputs as a JSON list. Tables are told by their methods, since pandas and Polars are optional."""
     if not len(inputs):
         raise ValueError("it is empty")
-    if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # one row
+    if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # a pandas Series, which is one row
         inputs = inputs.to_frame().T
     if not by_name and hasattr(inputs, "columns") and hasattr(inputs, "to_numpy"):
         inputs = inputs.to_numpy()
-    elif hasattr(inputs, "to_dicts"):  # of Polars
+    elif hasattr(inputs, "to_dicts"):  # a Polars DataFrame
         inputs = inputs.to_dicts()
-    elif hasattr(inputs, "columns") and hasattr(inputs, "notna"):
+    elif hasattr(inputs, "columns") and hasattr(inputs, "notna"):  # a pandas DataFrame; its NaN becomes null
         inputs = inputs.astype(object).where(inputs.notna(), None).to_dict("records")
     file = folder / "inputs.json"
     file.write_text(json.dumps([inputs] if isinstance(inputs, Mapping) else inputs, default=_plain), encoding="utf-8")
@@ -52,6 +53,7 @@ def _write(inputs: Any, folder: Path, *, by_name: bool) -> Path:
 
 
 def _plain(value: Any) -> Any:
+    """Convert an array, a date or a decimal number, which JSON does not know."""
     for method in ("tolist", "isoformat", "__float__"):
         if hasattr(value, method):
             return getattr(value, method)()
@@ -59,17 +61,17 @@ def _plain(value: Any) -> Any:
 
 
 def prediction_rows(reply: Mapping[str, Any], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Yield a record for each output of ``/predict``, with the classes as the sites spell them."""
-
-    def spelt(value: Any) -> Any:
-        return typed.get(str(value), value) if isinstance(value, int | str) else value
-
+    """Yield a record for each output of ``/predict``; ``names`` maps the model's classes to the sites' spelling."""
     probabilities = reply.get("probabilities")
     labels = reply.get("labels")
     classes: Any = ()
     if probabilities:
         classes = reply.get("classes") or range(len(probabilities[0]))
-    typed = _typed({str(name): str(name) for name in classes} | dict(names))
+    spellings = _typed({str(name): str(name) for name in classes} | dict(names))
+
+    def spelt(value: Any) -> Any:
+        return spellings.get(str(value), value) if isinstance(value, int | str) else value
+
     columns = [f"p({spelt(name)})" for name in classes]
     for number, output in enumerate(reply["outputs"]):
         row = {}

@@ -35,7 +35,8 @@ class Records(list[dict[str, Any]], Generic[Details]):
     @property
     def columns(self) -> list[str]:
         """The keys of all records."""
-        return list(dict.fromkeys(name for row in (max(self, key=len, default={}), *self) for name in row))
+        fullest: dict[str, Any] = max(self, key=len, default={})  # it comes first, and so sets the order
+        return list(dict.fromkeys(name for row in (fullest, *self) for name in row))
 
     def to_pandas(self) -> "pd.DataFrame":
         """Return a DataFrame; for predictions, with the index of their inputs. Needs pandas."""
@@ -62,16 +63,18 @@ class Records(list[dict[str, Any]], Generic[Details]):
 
 def round_row(record: RoundRecord) -> dict[str, Any]:
     """Return the record of a round. A metric with the name of another column gets the prefix ``metrics/``."""
-    columns = {
+    columns: dict[str, Any] = {
         "updates": len(record.contributors),
         "examples": record.examples,
         "refused": len(record.refused),
         "failed": len(record.failed),
         "seconds": record.duration_seconds,
-        **({"epsilon": record.spending.epsilon} if record.spending else {}),
-        **({"seal": record.seal} if record.seal else {}),
-        "digest": record.digest,
     }
+    if record.spending:
+        columns["epsilon"] = record.spending.epsilon
+    if record.seal:  # identifies the parties of a round under secure aggregation
+        columns["seal"] = record.seal
+    columns["digest"] = record.digest
     metrics = sorted((record.metrics or {}).items())
     named = {f"metrics/{name}" if name in {"round", *columns} else name: value for name, value in metrics}
     return {"round": record.round, **named, **columns}

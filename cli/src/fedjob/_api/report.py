@@ -34,17 +34,17 @@ class Report:
     @property
     def coefficients(self) -> Records[None]:
         """A record for each term of a regression, with odds or hazard ratios where they have a meaning."""
-        return Records(map(self._estimate, self._content.coefficients), None, self._content.caveats)
+        return Records(map(self._estimate, self._content.coefficients), details=None, notes=self._content.caveats)
 
     @property
     def crude(self) -> Records[None]:
         """With a formula: the unadjusted estimates, from fitting each main effect alone to the same rows."""
-        return Records(map(self._estimate, self._content.crude or ()), None)
+        return Records(map(self._estimate, self._content.crude or ()), details=None)
 
     @property
     def thresholds(self) -> Records[None]:
         """A record for each threshold of an ordinal model."""
-        return Records(map(_record, self._content.thresholds or ()), None)
+        return Records(map(_record, self._content.thresholds or ()), details=None)
 
     @property
     def model(self) -> dict[str, Any]:
@@ -59,13 +59,14 @@ class Report:
     @property
     def baseline(self) -> Records[None]:
         """With a formula: Table 1, with a record for each line and group. The group of all rows is `None`."""
-        return Records(_baseline(self._content.baseline) if self._content.baseline else (), None)
+        return Records(_table_one_records(self._content.baseline) if self._content.baseline else (), details=None)
 
     @property
     def tests(self) -> Records[None]:
         """A record for each test: joint tests, and tests of survival curves, proportional hazards and site effects."""
         parts = self._content.all_tests.items()
-        return Records(({"section": section, **_record(test)} for section, tests in parts for test in tests), None)
+        rows = ({"section": section, **_record(test)} for section, tests in parts for test in tests)
+        return Records(rows, details=None)
 
     @property
     def survival(self) -> Records[list[dict[str, Any]]]:
@@ -100,7 +101,7 @@ class Report:
         """The model's metrics: one record for all sites together, and one for each site."""
         metrics = self._content.metrics
         rows = [{"site": name, **values} for name, values in {"all sites": metrics.overall, **metrics.sites}.items()]
-        return Records(rows, None, self._content.warnings)
+        return Records(rows, details=None, notes=self._content.warnings)
 
     @property
     def importance(self) -> Records[dict[str, Any]]:
@@ -113,7 +114,7 @@ class Report:
         """With `training.localBaseline`: a record for each site and metric. `details` also has matrices and curves."""
         baseline = self._content.local_baseline
         if baseline is None:
-            return Records((), {})
+            return Records((), details={})
         rows: list[dict[str, Any]] = []
         for site in baseline.sites:
             verdict = {"site": site.site, "verdict": site.verdict}
@@ -129,7 +130,7 @@ class Report:
 
         `details` is the `Table`, `Curve` or `Text` itself, with its `title`.
         """
-        return [Records(_rows(result), result, [result.title]) for result in self._content.results or ()]
+        return [Records(_rows(result), details=result, notes=[result.title]) for result in self._content.results or ()]
 
     def to_dict(self) -> dict[str, Any]:
         """Return the whole report as a dictionary, as `fedjob report -o json` does."""
@@ -174,12 +175,13 @@ class Report:
         return files
 
     def _estimate(self, item: document.Coefficient) -> dict[str, Any]:
+        """Return the record of a coefficient. If the model has a ratio, such as the odds ratio, add exp(estimate)."""
         row = _record(item)
         if ratio := self._content.ratio:
             names = {"estimate": ratio.replace(" ", "_"), "low": "ratio_low", "high": "ratio_high"}
             with np.errstate(over="ignore"):
                 row |= {new: float(np.exp(row[old])) for old, new in names.items() if row[old] is not None}
-            if item.estimate is None:
+            if item.estimate is None:  # a term without an estimate gets the same keys, with None
                 row |= dict.fromkeys(names.values())
         return row
 
@@ -195,7 +197,9 @@ def _record(item: Answer) -> dict[str, Any]:
     return item.model_dump(by_alias=False)
 
 
-def _baseline(table: document.ArmTable) -> Iterator[dict[str, Any]]:
+def _table_one_records(table: document.ArmTable) -> Iterator[dict[str, Any]]:
+    """Yield a record for each cell of Table 1: first the numbers of rows and events, then each variable."""
+
     def records(variable: str, level: str | None, row: document.ArmRow, difference: float | None = None) -> Any:
         for group, cell in (*row.groups.items(), (None, row.overall)):
             line = {"variable": variable, "level": level, "group": group}
@@ -205,18 +209,19 @@ def _baseline(table: document.ArmTable) -> Iterator[dict[str, Any]]:
         yield from records(f"({row.name})", None, row)
     for described in table.variables:
         for row in filter(None, (described.numbers, *described.levels)):
-            yield from records(
-                described.name, None if described.numbers else row.name, row, described.standardised_difference
-            )
-        if described.missing.overall.count != 0:
+            level = None if described.numbers else row.name  # a numeric variable has no levels
+            yield from records(described.name, level, row, described.standardised_difference)
+        if described.missing.overall.count != 0:  # also if the count is hidden, as None
             yield from records(described.name, "(missing)", described.missing)
 
 
 def _rows(result: Result) -> list[dict[str, Any]]:
     if isinstance(result, Curve):
         return [{"line": name, "x": x, "y": y} for name, points in result.lines.items() for x, y in points]
+    if isinstance(result, Text):
+        return [{"text": result.text}]
     if not isinstance(result, Table):
-        return [{"text": result.text}] if isinstance(result, Text) else []
+        return []
     names = result.columns
     if len(set(names)) < len(names):  # a record has each key once
         names = tuple(f"{name} ({number})" for number, name in enumerate(names, 1))

@@ -72,9 +72,9 @@ class Run:
         self._source = source
         self._code = code
         self._runner: Runner | None = None
-        self._started: tuple[Start, Plan, RunArguments] | None = None
+        self._started: tuple[Start, Plan, RunArguments] | None = None  # how this object started it, for `resume`
         self._page: PageServer | None = None
-        self._shown_in: int | None = None
+        self._shown_in: int | None = None  # the number of the notebook cell with the live output of `wait`
 
     @property
     def name(self) -> str:
@@ -136,13 +136,15 @@ class Run:
 
     def timeline(self) -> Records[None]:
         """Return the latest events, oldest first."""
-        return Records(map(asdict, read_timeline(self._source, self._source.load())), None)
+        return Records(map(asdict, read_timeline(self._source, self._source.load())), details=None)
 
     def rounds(self) -> Records[list[RoundRecord]]:
         """Return a record for each trained round, with its metrics. `details` has the whole log, from round 0."""
         job = self._source.load()
-        records = self._source.rounds(job) if job.status.start_time or self.dir else []
-        return Records(map(round_row, records[1:]), records)
+        has_round_log = job.status.start_time is not None or isinstance(self._source, RunFolder)
+        records = self._source.rounds(job) if has_round_log else []
+        trained = records[1:]  # round 0 is the initial model
+        return Records(map(round_row, trained), details=records)
 
     def model(
         self,
@@ -167,9 +169,8 @@ class Run:
             raise UsageError(f"{flag} is for the model of one client; name it with {option('--client')}")
         model = Model(self._source, None if checkpoint is None else str(checkpoint))
         if client is not None:
-            model._become_own(
-                self._source, client, None if state_dir is None else local_path(state_dir), is_alone=alone
-            )
+            state_path = None if state_dir is None else local_path(state_dir)
+            model._become_own(self._source, client, state_path, is_alone=alone)
         return model
 
     def report(self) -> Report:
@@ -219,8 +220,9 @@ class Run:
             )
             which = None if checkpoint is None else str(checkpoint)
             result, names = prediction(self._source, wanted, which=which, code=code, model=_model_input(model))
-        index = getattr(inputs, "index", None) if hasattr(inputs, "columns") else None
-        return Records(prediction_rows(result, names), result, result.get("notes") or (), index)
+        is_data_frame = hasattr(inputs, "columns")
+        index = getattr(inputs, "index", None) if is_data_frame else None
+        return Records(prediction_rows(result, names), details=result, notes=result.get("notes") or (), index=index)
 
     def verify(self) -> Verification:
         """Check that each round was committed once, and that the models are intact; raise `ResultError` if not."""
@@ -232,13 +234,15 @@ class Run:
         """Write the committed rounds to a folder for TensorBoard, or to an MLflow server."""
         job = self._source.load()
         records = self._source.rounds(job)
-        for tracker in trackers_of(job, self.dir.name if self.dir else self.name, absolute(tensorboard), mlflow):
+        run_name = self.dir.name if self.dir else self.name
+        for tracker in trackers_of(job, run_name, absolute(tensorboard), mlflow):
             tracker.add(records[1:])
             tracker.finish(job, None)
 
     def page(self) -> str:
         """Serve the page of `fedjob open` on loopback while this process lives, and return its URL."""
-        self._page = self._page or PageServer([passive(self._source)])
+        if self._page is None:
+            self._page = PageServer([passive(self._source)])  # a page must not restart a finished job's aggregator
         return self._page.url
 
     def logs(self, *, role: str | None = None, index: int | None = None, tail: int = 100) -> Logs:
@@ -257,10 +261,12 @@ class Run:
         if role not in (None, *ROLES):
             raise UsageError(f"there is no role {role!r}; use one of {', '.join(ROLES)}")
         which = ProgramFilter(job=self.name, role=role, index=index)
-        which = which if index is None else which.within(self._source.load())
+        if index is not None:
+            which = which.within(self._source.load())  # finds the process that the client may share with others
         if isinstance(self._source, RunFolder):
             return run_logs(self._source, which, follow=follow, tail=tail)
-        return (followed_logs if follow else pod_logs)(self._source, which, tail=tail)
+        read_logs = followed_logs if follow else pod_logs
+        return read_logs(self._source, which, tail=tail)
 
     def wait(self, timeout: float | None = None, *, on_round: OnRound | None = None) -> Self:
         """Wait until the job is complete. A notebook shows its curves meanwhile.
@@ -296,7 +302,7 @@ class Run:
             self._runner.join()
             self._runner = None
         else:
-            withdraw(self._source)
+            withdraw(self._source)  # otherwise `fedjob federation serve` would resume it
             if self._source.is_running():
                 self._source.stop()
 
@@ -317,13 +323,21 @@ class Run:
             self._source = source_of(resume_job(source, overrides)["metadata"]["name"], source.cluster)
             return self.wait() if wait else self
         if overrides or not source.is_running():
-            start, plan, before = self._started or (_restart(source, ()), _stored_plan(source), RunArguments())
-            options = {**before, **options}
+            if self._started:
+                start, plan, earlier_options = self._started
+            else:
+                start = _restart(source, overrides=())
+                plan = _stored_plan(source)
+                earlier_options = RunArguments()
+            options = {**earlier_options, **options}
             plan = plan_of(plan.home, plan.code, source.path, options, resume=True)
-            self._attach(_restart(source, overrides) if overrides else start, plan, options)
+            if overrides:
+                start = _restart(source, overrides)
+            self._attach(start, plan, options)
         return self if wait is False else self.wait()
 
     def _attach(self, start: Start, plan: Plan, options: RunArguments) -> None:
+        """Start the job in a thread, and make this object refer to that run."""
         runner = start(plan)
         self._source = RunFolder(runner.started().path)
         self._runner = runner
@@ -374,14 +388,16 @@ def launch(start: Start, plan: Plan, options: RunArguments, *, wait: bool, on_ro
     """Start a run on this machine."""
     if on_round and not wait:
         raise UsageError("on_round is called while you wait; with wait=False, pass it to Run.wait")
-    run = Run(RunFolder(plan.runs))
+    run = Run(RunFolder(plan.runs))  # a placeholder, until the start has chosen the run's folder
     run._attach(start, plan, options)
     return run.wait(on_round=on_round) if wait else run
 
 
 def _restart(folder: RunFolder, overrides: Sequence[str]) -> Start:
+    """Return a function that starts the job that is stored in a folder, with changes."""
     job = folder.load()
-    if job.spec.client_groups[0].trainer == FLOWER_TRAINER and stage_of(job):
+    needs_server_app = job.spec.client_groups[0].trainer == FLOWER_TRAINER and stage_of(job) != 0
+    if needs_server_app:
         remedy = f"fedjob.FlowerApp(…).run({str(folder.path)!r}, resume=True), with its settings"
         raise UsageError(f"{folder.path} needs the ServerApp of its Flower app; resume it with {remedy}")
     return partial(start_job, check_document(dump(job), overrides))
@@ -392,4 +408,4 @@ def _stored_plan(folder: RunFolder) -> Plan:
     if not home.is_dir():
         remedy = f"job.run({str(folder.path)!r}, resume=True)"
         raise UsageError(f"{folder.path} was started in {home}, which does not exist; resume it with {remedy}")
-    return plan_of(home, Code.of_run(folder), folder.path, {}, resume=True)
+    return plan_of(home, Code.of_run(folder), folder.path, arguments={}, resume=True)

@@ -29,13 +29,24 @@ def locate_strategy(section: object, code: Code) -> tuple[object, Code]:
         raise UsageError(f"the strategy is an object; pass its class, since each program creates its own: {example}")
     if not inspect.isclass(strategy):
         return section, code
-    name, code = locate(strategy, code, "algorithm")
-    name = next((known for known in STRATEGIES if BUILT_IN[known][1] == name), name)
-    return {**section, "name": name} if isinstance(section, Mapping) else name, code
+    reference, code = locate(strategy, code, prefix="algorithm")
+    name = _built_in_name(reference) or reference
+    if isinstance(section, Mapping):
+        return {**section, "name": name}, code
+    return name, code
+
+
+def _built_in_name(reference: str) -> str | None:
+    """Return the short name, such as ``FedAdam``, if ``module:Class`` is a built-in strategy."""
+    for name in STRATEGIES:
+        _, built_in_reference = BUILT_IN[name]
+        if built_in_reference == reference:
+            return name
+    return None
 
 
 def locate(trainer: object, code: Code, prefix: str = "trainer") -> tuple[str, Code]:
-    """Return ``module:Class`` for a class, and the code that has it.
+    """Return ``module:Class`` for a class, and the code that has it. ``prefix`` starts a generated module's name.
 
     Raises:
         UsageError: If another process cannot get the same class.
@@ -45,30 +56,34 @@ def locate(trainer: object, code: Code, prefix: str = "trainer") -> tuple[str, C
         raise UsageError(f"the trainer is an object of type {kind}; pass its class, since each client creates its own")
     name = trainer.__qualname__
     module = sys.modules.get(trainer.__module__)
-    if "<" in name:
+    if "<" in name:  # as in main.<locals>.Net
         raise refusal(name, "it is defined inside a function")
     file = getattr(module, "__file__", None)
-    if trainer.__module__ in MAIN:
+    if trainer.__module__ in MAIN:  # defined in the notebook or script itself
         source = module_source(trainer)
         stem = f"{prefix}_{hashlib.sha256(source.encode()).hexdigest()[:12]}"
         return f"{stem}:{name}", Code(_folder_for(source, code), {**code.modules, f"{stem}.py": source})
     if module is None or file is None:
         raise refusal(name, f"its module {trainer.__module__} has no file")
-    return f"{module.__name__}:{name}", Code(_root(module) or code.folder, code.modules)
+    return f"{module.__name__}:{name}", Code(_import_root(module) or code.folder, code.modules)
 
 
 def _folder_for(source: str, code: Code) -> Path:
     """Return the folder of the user's modules that a source imports."""
     names = re.findall(r"^\s*(?:from|import) (\w+)", source, re.MULTILINE)
-    roots = {root for name in names if name in sys.modules and (root := _root(sys.modules[name]))}
-    return code.folder if code.folder in roots or not roots else min(roots)
+    roots = {root for name in names if name in sys.modules and (root := _import_root(sys.modules[name]))}
+    if not roots or code.folder in roots:
+        return code.folder
+    return min(roots)  # only one can be used, and every run must choose the same
 
 
-def _root(module: ModuleType) -> Path | None:
+def _import_root(module: ModuleType) -> Path | None:
     """Return the folder from which a module was imported, unless it is installed."""
     top = module.__name__.partition(".")[0]
     places = [*getattr(module, "__path__", ()), getattr(module, "__file__", None)]
-    if not places[0] or top in sys.stdlib_module_names or top in OUR_PACKAGES:
+    place = places[0]  # a package's folder, or else the module's file
+    if not place or top in sys.stdlib_module_names or top in OUR_PACKAGES:
         return None
-    root = Path(places[0]).absolute().parents[module.__name__.count(".")].resolve()
+    depth = module.__name__.count(".")  # nets.small is ROOT/nets/small.py
+    root = Path(place).absolute().parents[depth].resolve()
     return None if root.name in {"site-packages", "dist-packages"} else root

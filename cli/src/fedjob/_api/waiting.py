@@ -1,7 +1,7 @@
 """Wait for a job on behalf of `Run.wait`, while calling back for each round and updating a notebook's display.
 
 The *source* is the folder of a run, or a job on a cluster. There is a *runner*, the thread that runs the job, only if
-this process has started it.
+this process has started it. A *version* is the job with its status at one moment.
 """
 
 import math
@@ -36,36 +36,46 @@ def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_ro
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
     history = History(source, on_round)
     output = live_output()
-    shown: tuple[float, object] = -math.inf, None
+    shown_at = -math.inf
+    shown_state: object = None
+    versions = _polled_versions(source, runner, deadline) if runner else _watched_versions(source, deadline)
     try:
-        with runner.attended() if runner else nullcontext():
-            for job in _own_versions(source, runner, deadline) if runner else _versions(source, deadline):
+        with runner.attended() if runner else nullcontext():  # on Ctrl-C or an error, this stops the runner
+            for job in versions:
                 if output or on_round:
                     history.update(job)
                 state = job.status.phase, job.status.reason
-                if output and (time.monotonic() - shown[0] >= LOOK_SECONDS or state != shown[1]):
-                    shown = time.monotonic(), state
+                is_due = time.monotonic() - shown_at >= LOOK_SECONDS
+                if output and (is_due or state != shown_state):
+                    shown_at = time.monotonic()
+                    shown_state = state
                     output(run_view(source, job, history.curves))
     finally:
         if output:
             with suppress(FedjobError):
                 output(run_view(source, source.load(), history.curves))
-    is_over = runner.has_ended() if runner else _has_stopped(job) or not source.is_running()
-    if not is_over:
+    if not _is_over(source, runner, job):
         description = describe_source(source, job)
         raise WaitTimeoutError(
             f"job {job.metadata.name} is {description.state} after {timeout:g} s: {description.cause}"
         )
     if runner:
         job = runner.result()
-    elif not _has_stopped(job):
+    elif not _has_stopped(job):  # its process is gone, and may have written a last status
         job = source.load()
     if on_round:
         history.update(job, is_last=True)
-    _judge(source, job)
+    _check_outcome(source, job)
 
 
-def _judge(source: Source, job: FederatedJob) -> None:
+def _is_over(source: Source, runner: Runner | None, job: FederatedJob) -> bool:
+    if runner:
+        return runner.has_ended()
+    return _has_stopped(job) or not source.is_running()
+
+
+def _check_outcome(source: Source, job: FederatedJob) -> None:
+    """Raise unless the job is complete; if it is, pass its warnings on."""
     if job.status.phase is Phase.FAILED:
         raise failure_of(source, job)
     if job.status.phase is not Phase.COMPLETE:
@@ -76,7 +86,7 @@ def _judge(source: Source, job: FederatedJob) -> None:
         warn(line)
 
 
-def _own_versions(source: Source, runner: Runner, deadline: float) -> Iterator[FederatedJob]:
+def _polled_versions(source: Source, runner: Runner, deadline: float) -> Iterator[FederatedJob]:
     while True:
         has_ended = runner.has_ended(min(LOOK_SECONDS, deadline - time.monotonic()))
         yield source.load()
@@ -84,7 +94,7 @@ def _own_versions(source: Source, runner: Runner, deadline: float) -> Iterator[F
             return
 
 
-def _versions(source: Source, deadline: float) -> Iterator[FederatedJob]:
+def _watched_versions(source: Source, deadline: float) -> Iterator[FederatedJob]:
     for job in source.versions(deadline):
         yield job
         if isinstance(source, ClusterJob) and _has_stopped(job):
@@ -102,25 +112,31 @@ class History:
         self._source = source
         self._on_round = on_round
         self._uid = ""
-        self._next = 1
-        self._reader = passive(source)
+        self._next_round = 1
+        self._passive_source = passive(source)  # never restarts the aggregator of a finished job
         self.curves: dict[str, dict[int, float]] = {}
         """Values by metric and round."""
 
     def update(self, job: FederatedJob, *, is_last: bool = False) -> None:
-        """Read new rounds. Until the last call, the status stands in for a log that cannot be read."""
+        """Read new rounds from the round log, and call back for each.
+
+        If the log cannot be read, the curves make do with the recent rounds in the status. Only the last call for a
+        complete job raises then, since the callback would miss rounds.
+        """
         if job.metadata.uid != self._uid:  # each stage of a Flower app is a job
             self._uid = job.metadata.uid
-            self._next = 1
+            self._next_round = 1
             self.curves = {}
         for row in job.status.recent_rounds:
             self._add(row.number, {metric.name: metric.value for metric in row.metrics})
         records: list[RoundRecord] = []
-        if job.status.rounds.committed >= self._next:
-            with nullcontext() if is_last and job.status.phase is Phase.COMPLETE else suppress(FedjobError):
-                records = (self._source if is_last else self._reader).rounds(job, self._next)
+        if job.status.rounds.committed >= self._next_round:
+            source = self._source if is_last else self._passive_source
+            must_succeed = is_last and job.status.phase is Phase.COMPLETE
+            with nullcontext() if must_succeed else suppress(FedjobError):
+                records = source.rounds(job, self._next_round)
         for record in records:
-            self._next = record.round + 1
+            self._next_round = record.round + 1
             self._add(record.round, record.metrics or {})
             if self._on_round:
                 self._on_round(round_row(record))

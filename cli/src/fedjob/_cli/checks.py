@@ -28,24 +28,28 @@ def validate(file: Path, overrides: tuple[str, ...], cluster: Cluster | None = N
         answer({"problems": error.problems})
         raise
     budget = job.budget() if wants_json() else None
+    # All notes are obstacles to a local run, except the one that a federation's catalogue could not be read.
     unchecked = [note.message for note in notes if note.message.startswith(UNCHECKED_CATALOGUE)]
     lines = [f"note: cannot be used with `fedjob run`: {note}" for note in notes if note.message not in unchecked]
     lines += [f"note: {message}" for message in unchecked]
     if cluster:
         lines.append("note: the cluster was not asked whether it accepts the job; `fedjob submit --dry-run` does that")
-    answer(
-        {"job": job.name, "problems": [], "notes": notes} | ({"budget": budget} if budget else {}),
-        f"{file}: {job.name} is valid",
-        *lines,
-    )
+    document: dict[str, object] = {"job": job.name, "problems": [], "notes": notes}
+    if budget:
+        document["budget"] = budget
+    answer(document, f"{file}: {job.name} is valid", *lines)
 
 
 def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     """Replace this process by a client that trains for one epoch, so that it has the terminal."""
-    job = load_for_here(file, overrides, substitute=file.is_dir())  # a trial aggregates nothing
-    path = str(home_of(file))
-    arguments, environment = trial_settings(job, index, path, hosting_here(job, path, home_of(file)))
-    program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text", *arguments]
+    is_flower_app = file.is_dir()
+    # A trial aggregates nothing, so it does no harm to substitute one of our strategies for the app's.
+    job = load_for_here(file, overrides, substitute=is_flower_app)
+    home = home_of(file)
+    import_path = str(home)
+    arguments, environment = trial_settings(job, index, import_path, hosting_here(job, import_path, home))
+    output_format = "json" if wants_json() else "text"
+    program = [sys.executable, "-P", "-m", TRIAL, output_format, *arguments]
     sys.stdout.flush()
-    os.chdir(home_of(file))
+    os.chdir(home)
     replace_process(program, environment)

@@ -30,22 +30,23 @@ def submit(
     is_dry = options is not None and options.dry_run
     with redirect_stdout(sys.stderr):  # scripts read the name of the job from the first line
         created = submit_job(cluster, job, Code(home_of(file)), options or SubmitOptions())
-    _changed(cluster, created, "created (dry run)" if is_dry else "created", is_dry=is_dry)
+    _print_change(cluster, created, "created (dry run)" if is_dry else "created", is_dry=is_dry)
     return watch(job.metadata.name, cluster) if watch_it and not is_dry else 0
 
 
 def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:
     """Resume a suspended job, or continue a failed one in a new job."""
     job = resume_job(ClusterJob(cluster, name), overrides)
-    _changed(cluster, job, "patched" if job["metadata"]["name"] == name else "created")
+    is_same_job = job["metadata"]["name"] == name
+    _print_change(cluster, job, "patched" if is_same_job else "created")
 
 
 def set_suspended(cluster: Cluster, name: str, *, is_suspended: bool) -> None:
     """Suspend or resume a job."""
-    _changed(cluster, ClusterJob(cluster, name).set_suspended(is_suspended=is_suspended), "patched")
+    _print_change(cluster, ClusterJob(cluster, name).set_suspended(is_suspended=is_suspended), "patched")
 
 
-def _changed(cluster: Cluster, job: Document, verb: str, *, is_dry: bool = False) -> None:
+def _print_change(cluster: Cluster, job: Document, verb: str, *, is_dry: bool = False) -> None:
     job["metadata"].pop("managedFields", None)
     added = {} if is_dry else {"context": cluster.current_context}  # the answer of a dry run stays a valid manifest
     answer(job | added, f"federatedjob.fedjob.dev/{job['metadata']['name']} {verb}")
@@ -76,10 +77,13 @@ def show_jobs(cluster: Cluster, *, everywhere: bool) -> None:
         return
     rows = [["NAMESPACE", *(column["name"].upper() for column in table["columnDefinitions"])]]
     for row in table["rows"]:
-        rows.append([row["object"]["metadata"]["namespace"], *("" if c is None else str(c) for c in row["cells"])])  # noqa: PERF401 - easier to read
+        cells = ["" if cell is None else str(cell) for cell in row["cells"]]
+        rows.append([row["object"]["metadata"]["namespace"], *cells])
+    if not everywhere:
+        rows = [row[1:] for row in rows]  # without the namespace
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
-        say("   ".join([*map(str.ljust, row, widths)][0 if everywhere else 1 :]).rstrip())
+        say("   ".join(map(str.ljust, row, widths)).rstrip())
 
 
 def examine(cluster: Cluster, *, is_strict: bool = False) -> int:

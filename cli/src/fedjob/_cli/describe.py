@@ -22,12 +22,9 @@ def describe(target: str, cluster: Cluster | None) -> None:
     rows = [{"at": moment.at.isoformat(), "text": moment.text, "warning": moment.is_warning} for moment in moments]
     privacy = {"privacy": document} if (document := privacy_document(job)) else {}
     federation = {"federation": job.status.federation} if job.status.federation else {}
-    answer(
-        {"job": job.metadata.name, **asdict(description), **privacy, **federation, "timeline": rows},
-        *(f"{name + ':':<10}{value}" for name, value in facts(job, description) if value),
-        "\ntimeline (UTC)",
-        *(
-            f"{moment.at:%m-%d %H:%M:%S}  {'warning: ' if moment.is_warning else ''}{moment.text}"
-            for moment in moments[-MAX_SHOWN:]
-        ),
-    )
+    lines = [f"{name + ':':<10}{value}" for name, value in facts(job, description) if value]
+    lines.append("\ntimeline (UTC)")
+    for moment in moments[-MAX_SHOWN:]:
+        prefix = "warning: " if moment.is_warning else ""
+        lines.append(f"{moment.at:%m-%d %H:%M:%S}  {prefix}{moment.text}")
+    answer({"job": job.metadata.name, **asdict(description), **privacy, **federation, "timeline": rows}, *lines)

@@ -1,7 +1,8 @@
 """``fedjob federation invite``, ``show``, ``page``, ``remove`` and ``rotate``.
 
 Each sends the coordinator's request to the federation's server, the *hub*, on this machine or on a cluster, and prints
-the result with the next steps.
+the result with the next steps. The hub's *view* has the states of sites and jobs, and its *catalogue* describes the
+sites' data.
 """
 
 import shlex
@@ -57,7 +58,8 @@ def show(name: str, cluster: Cluster | None) -> None:
     hub = running_hub(name, cluster)
     view = hub.view()
     catalogue = hub.catalogue()
-    columns = [row | {"sites": "all"} if row["sites"] == [*catalogue.sites] else row for row in column_rows(catalogue)]
+    all_sites = list(catalogue.sites)
+    columns = [row | {"sites": "all"} if row["sites"] == all_sites else row for row in column_rows(catalogue)]
     answer(
         view.model_dump(mode="json", by_alias=True, exclude_none=True) | {"catalogue": catalogue},
         f"federation {view.name} at {view.url}",
@@ -77,7 +79,8 @@ def _section(title: str, lines: Iterable[str]) -> list[str]:
 def _table(rows: Sequence[Mapping[str, Any]]) -> list[str]:
     if not rows:
         return []
-    cells = [[*map(str.upper, rows[0])], *([*map(_cell, row.values())] for row in rows)]
+    cells = [[heading.upper() for heading in rows[0]]]
+    cells += [[_cell(value) for value in row.values()] for row in rows]
     widths = [min(max(map(len, column)), 40) for column in zip(*cells, strict=True)]
     return ["", *("   ".join(map(str.ljust, row, widths)).rstrip() for row in cells)]
 
@@ -87,7 +90,9 @@ def _cell(value: object) -> str:
         return "yes" if value else "no"
     if isinstance(value, datetime):
         return f"{value:%Y-%m-%d %H:%M} UTC"
-    return printable(shortened(value, MAX_NAMED) if isinstance(value, list) else str(value or "-"))
+    if isinstance(value, list):
+        return printable(shortened(value, MAX_NAMED))
+    return printable(str(value or "-"))
 
 
 def show_page(name: str, cluster: Cluster | None, *, has_browser: bool) -> None:
@@ -96,7 +101,7 @@ def show_page(name: str, cluster: Cluster | None, *, has_browser: bool) -> None:
     from fedjob._page.federation import FederationPage  # noqa: PLC0415
 
     hub = running_hub(name, cluster)
-    hub.view()
+    hub.view()  # fail now if the hub does not answer
     interrupt_on_signals()
     with closing(FederationPage(hub)) as page, suppress(KeyboardInterrupt):
         answer({"url": page.url}, f"{page.url} shows the page until you press Ctrl-C")
@@ -112,7 +117,8 @@ def remove(name: str, sites: Sequence[str], cluster: Cluster | None) -> None:
     had_joined = any(site.name in sites and site.state in JOINED for site in hub.view().sites)
     view = hub.remove(*sites)
     lines = [f"removed {', '.join(sites)} from {name}"]
-    if had_joined and (others := sum(site.state in JOINED for site in view.sites)):
+    others = sum(site.state in JOINED for site in view.sites)
+    if had_joined and others:
         lines.append("the list of keys has changed: the other sites compare `fedjob-client keys`, and confirm its code")
         if others < MIN_PARTIES:
             lines.append(f"secure aggregation needs {MIN_PARTIES} sites, but {name} has {others}")

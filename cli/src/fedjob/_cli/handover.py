@@ -39,10 +39,15 @@ def submit_to(
         raise UsageError("--image and --replace are for clusters; here each submission is a new run")
     plan = Plan(home=home, code=Code(home), environment=os.environ, include=options.include, sends_code=options.code)
     if options.dry_run:
-        answer(checked(job, plan)[0], f"{job.metadata.name} can be submitted to {name} (dry run)")
+        checked_job, _ = checked(job, plan)
+        answer(checked_job, f"{job.metadata.name} can be submitted to {name} (dry run)")
         return 0
     command = ["fedjob", "run", str(file), *(f"--set={change}" for change in overrides)]
-    run = hand_over(job, plan, lambda folder: shlex.join([*command, "--dir", str(folder), "--resume"]))
+
+    def resume_command(folder: Path) -> str:
+        return shlex.join([*command, "--dir", str(folder), "--resume"])
+
+    run = hand_over(job, plan, resume_command)
     answer(
         run.load().model_dump(mode="json", by_alias=True, exclude_none=True) | {"folder": run.path},
         f"{job.metadata.name}: {run.path}",
@@ -50,4 +55,4 @@ def submit_to(
         "next:",
         *(f"  fedjob {verb} {run.target}" for verb in ("watch", "describe", "stop")),
     )
-    return watch(str(run.path), None) if watch_it else 0
+    return watch(str(run.path), cluster=None) if watch_it else 0

@@ -29,19 +29,21 @@ def init(
         file: The manifest; ``None`` means ``job.yaml``.
         flower: Folder of a Flower app, which gets a manifest and a Dockerfile; ``None`` writes the template.
         overrides: Changes of the app's manifest.
-        substitute: Leave out what the app's manifest cannot do.
+        substitute: Use fedjob's most similar strategy, leaving out what a manifest cannot do of the app's own.
         local_baseline: Turn that setting on in the template.
         force: Replace an existing manifest. Other files are never replaced.
 
     Raises:
         FedjobError: If a file exists or cannot be written, or the Flower app cannot be read.
     """
-    file = file or (flower or Path()) / "job.yaml"
+    default_folder = flower or Path()
+    file = file or default_folder / "job.yaml"
     files = {file: WITH_BASELINE if local_baseline else TEMPLATE}
     if flower is not None:
         document = app_document(flower, clients=clients_in(overrides), substitute=substitute)
         check_document(document, overrides)
-        for line in left_out(document["metadata"].get("annotations", {})):
+        omitted_parts = left_out(document["metadata"].get("annotations", {}))
+        for line in omitted_parts:
             say(f"warning: {line}", stream=sys.stderr)
         files[file], dockerfile = app_files(flower, apply_overrides(document, overrides))
         if (flower / "Dockerfile").exists():
@@ -50,7 +52,8 @@ def init(
             files[flower / "Dockerfile"] = dockerfile
     for path, text in files.items():
         try:
-            with path.open("w" if force and is_replaceable(path) else "x", encoding="utf-8") as stream:
+            mode = "w" if force and is_replaceable(path) else "x"
+            with path.open(mode, encoding="utf-8") as stream:
                 stream.write(text)
         except FileExistsError:
             message = f"{path} already exists; use another file, or remove it"

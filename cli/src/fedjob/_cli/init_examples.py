@@ -1,7 +1,8 @@
 """``fedjob init --images`` and ``--texts``, and ``--base`` for a federation.
 
 This module checks which options go together, has the library draft a manifest, and writes it with the draft's notes as
-comments. *Examples* are the images or texts; the *survey* is their comparison between the sites.
+comments. *Examples* are the images or texts; the *survey* is their comparison between the sites. The *base* is the
+pretrained model to fine-tune.
 """
 
 import re
@@ -10,7 +11,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._cli.init_tables import cell, job_name, write_for_federation
+from fedjob._cli.init_tables import int_or_text, job_name, write_for_federation
 from fedjob._cli.new_manifest import check_new_manifest, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
@@ -25,11 +26,11 @@ from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 
-_COLUMNS: Final = ("text", "label", "group")
-_ALLOWED: Final = (
+_COLUMN_OPTIONS: Final = ("text", "label", "group")
+_FILE_OPTIONS: Final = (
     IMAGES,
     TEXTS,
-    *_COLUMNS,
+    *_COLUMN_OPTIONS,
     "base",
     "lora",
     "secure_aggregation",
@@ -37,7 +38,7 @@ _ALLOWED: Final = (
     "overrides",
     "local_baseline",
 )
-_OF_FEDERATION: Final = ("federation", "data", "base", "lora", "secure_aggregation", "overrides", "local_baseline")
+_FEDERATION_OPTIONS: Final = ("federation", "data", "base", "lora", "secure_aggregation", "overrides", "local_baseline")
 
 
 def init_examples(
@@ -58,10 +59,12 @@ def init_examples(
         paths=options[data],
         folder=check_new_manifest(file, f"if it has {data}, put --{data} before it", force=force),
         name=job_name(file) or "job",
-        parameters={name: cell(options[name]) for name in _COLUMNS if options[name] is not None},
+        parameters={name: int_or_text(options[name]) for name in _COLUMN_OPTIONS if options[name] is not None},
         lora=bool(options["lora"]),
         privacy={"secureAggregation": {}} if options["secure_aggregation"] else None,
-        **{name: options[name] for name in ("base", "clients", "overrides")},
+        base=options["base"],
+        clients=options["clients"],
+        overrides=options["overrides"],
     )
     try:
         draft = draft_examples(request)
@@ -79,9 +82,10 @@ def init_examples(
     document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in draft.notes]
     above = [f"Fine-tuning on {data}. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`."]
-    below = [] if draft.is_private else ["Found in the examples:", *facts]  # the sites get the manifest, too
+    # The sites get the manifest too, so in a job with privacy it must not describe their data.
+    below = [] if draft.is_private else ["Found in the examples:", *facts]
     write_manifest(file, manifest_text(document, [*above, *choices, *baseline_comment(document)], below), force=force)
-    run = choose(draft.document["metadata"]["name"], None, resume=False).path
+    run = choose(draft.document["metadata"]["name"], given=None, resume=False).path  # where the next run would go
     answer(
         {"files": [str(file)], "notes": [*survey.notes, *draft.notes], "warnings": survey.warnings},
         *choices,
@@ -91,7 +95,7 @@ def init_examples(
 
 
 def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool) -> None:
-    if flag := _unexpected_flag(options, _OF_FEDERATION):
+    if flag := _unexpected_flag(options, _FEDERATION_OPTIONS):
         raise UsageError(f"{flag} is not for fine-tuning in a federation, whose sites name their examples; omit it")
     if options["base"] is None:
         raise UsageError("name the model to fine-tune with --base; `fedjob federation show` lists those of the sites")
@@ -118,7 +122,7 @@ def _check(options: Mapping[str, Any]) -> None:
     if "recode" in used:
         example = "--set 'spec.data.parameters.recode.COLUMN.values={OLD: NEW}'"
         raise UsageError(f"--recode is not for pictures and texts; write {example}")
-    if flag := _unexpected_flag(options, _ALLOWED):
+    if flag := _unexpected_flag(options, _FILE_OPTIONS):
         raise UsageError(f"{flag} is not for pictures and texts; omit it, or set a field with --set")
     if options[IMAGES] and options["text"] is not None:
         raise UsageError("--text names a column of --texts; omit it for pictures")
@@ -148,6 +152,6 @@ def _example_base(options: Mapping[str, Any]) -> str:
 
 
 def _remedy(file: Path, problem: str) -> str:
-    """Show the options for the parameters that a problem names. Its text is written for a manifest."""
-    usages = [f"--{name} COLUMN" for name in _COLUMNS if re.search(rf"parameters\.{name}\b", problem)]
+    """Return advice on the options that fix a problem, whose own text names only the fields of a manifest."""
+    usages = [f"--{name} COLUMN" for name in _COLUMN_OPTIONS if re.search(rf"parameters\.{name}\b", problem)]
     return f"{file} was not written; set parameters with {' or '.join([*usages, '--set spec.data.parameters.NAME=…'])}"

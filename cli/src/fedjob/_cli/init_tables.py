@@ -31,8 +31,8 @@ from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
 
-_OF_STUDY: Final = ("formula", "subset", "by", "robust", "site_estimates", "time_grid")
-_OF_DATA: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical", "group")
+_STUDY_OPTIONS: Final = ("formula", "subset", "by", "robust", "site_estimates", "time_grid")
+_DATA_OPTIONS: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical", "group")
 _USAGES: Final = {
     r"\brecode\b": "--recode (as in 'SITE:crp={from: CRP_mgdl, below: Half}')",
     r"\bpositive\b": "--positive A,B",
@@ -42,8 +42,10 @@ _USAGES: Final = {
     r"\bignore\b": "--ignore COLUMN",
     r"parameters\.columns\b": "--columns A,B",
 }
+"""The option to suggest for an error whose message matches the pattern."""
 _JOB_NAME: Final = re.compile(r"[a-z]([a-z0-9-]{0,28}[a-z0-9])?")
 _RECODE: Final = re.compile(r"(?:(?P<site>[^:={]*):)?(?P<column>.+?)=\s*(?P<rules>\{.*)", re.DOTALL)
+"""The value of ``--recode``: ``[SITE:]COLUMN={RULES}``."""
 
 
 def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None, *, force: bool = False) -> None:
@@ -52,11 +54,12 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     Raises:
         FedjobError: If the file exists, or the tables cannot be used. Nothing is written then.
     """
-    request = _request(options, check_new_manifest(file, "if it is a table, put --table before it", force=force))
+    folder = check_new_manifest(file, "if it is a table, put --table before it", force=force)
+    request = _request(options, folder)
     if options.get("federation") is not None:
         _from_catalogue(file, request, options, cluster, force=force)
         return
-    with _explained(file):
+    with _errors_with_remedy(file):
         draft = draft_tables(request)
     survey = draft.rehearsal.survey
     sites = [group["name"] for group in draft.document["spec"]["clientGroups"]]
@@ -69,7 +72,7 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     choices = [f"note: {choice}" for choice in draft.notes]
     above = ["A study of tables. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`.", *choices]
     below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
-    if draft.is_private:  # the sites get the manifest, too
+    if draft.is_private:  # the sites get the manifest too, so it must not describe their data
         below = []
     write_manifest(file, manifest_text(document, [*above, *baseline_comment(document)], below), force=force)
     answer(
@@ -93,7 +96,7 @@ def _from_catalogue(
     if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names
         request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
     offers = running_hub(name, cluster, request.folder).offers()
-    with _explained(file):
+    with _errors_with_remedy(file):
         draft = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
     write_for_federation(file, draft, name, cluster, local_baseline=options.get("local_baseline"), force=force)
 
@@ -105,7 +108,8 @@ def write_for_federation(
     document = with_baseline(draft.document, is_wanted=local_baseline)
     lines = [*(f"note: {line}" for line in draft.notes), *(f"warning: {line}" for line in draft.warnings)]
     title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
-    write_manifest(file, manifest_text(document, [title, *lines, *baseline_comment(document)], []), force=force)
+    comments = [title, *lines, *baseline_comment(document)]
+    write_manifest(file, manifest_text(document, above=comments, below=[]), force=force)
     answer(
         {"files": [str(file)], "notes": draft.notes, "warnings": draft.warnings},
         *lines,
@@ -115,7 +119,7 @@ def write_for_federation(
 
 
 @contextmanager
-def _explained(file: Path) -> Iterator[None]:
+def _errors_with_remedy(file: Path) -> Iterator[None]:
     try:
         yield
     except FedjobError as error:
@@ -125,20 +129,23 @@ def _explained(file: Path) -> Iterator[None]:
 
 
 def _remedy(file: Path, problem: str) -> str:
-    """Show the options for the parameters that a problem names. Its text is written for a manifest."""
+    """Return advice on the options that fix a problem, whose own text names only the fields of a manifest."""
     usages = [usage for pattern, usage in _USAGES.items() if re.search(pattern, problem)]
     return f"{file} was not written; set parameters with {' or '.join([*usages, '--set spec.data.parameters.NAME=…'])}"
 
 
 def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
-    study = {to_camel(name): options[name] for name in _OF_STUDY if options[name] is not None}
+    study = {to_camel(name): options[name] for name in _STUDY_OPTIONS if options[name] is not None}
     if options["describe"]:
         study["describe"] = _listed(options["describe"])
-    data: dict[str, Any] = {
-        name: cell(value) if isinstance(value, str) else [*map(cell, _listed(value))]
-        for name, value in options.items()
-        if value and name in _OF_DATA
-    }
+    data: dict[str, Any] = {}
+    for name, value in options.items():
+        if not value or name not in _DATA_OPTIONS:
+            continue
+        if isinstance(value, str):
+            data[name] = int_or_text(value)
+        else:  # an option that can be repeated
+            data[name] = [int_or_text(item) for item in _listed(value)]
     sites: dict[str, dict[str, Any]] = {}
     for site, column, rules in map(_recoding, options["recode"]):
         parameters = sites.setdefault(site_of(site, options["tables"]), {}) if site else data
@@ -147,7 +154,10 @@ def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
             raise UsageError(f"--recode names {column!r} twice for {site or 'all sites'}; put its rules in one {{…}}")
         recoded[column] = rules
     return TablesRequest(
-        **{name: options[name] for name in ("tables", "model", "clients", "overrides")},
+        tables=options["tables"],
+        model=options["model"],
+        clients=options["clients"],
+        overrides=options["overrides"],
         parameters=data,
         folder=folder,
         privacy={"secureAggregation": {}} if options["secure_aggregation"] else None,
@@ -157,6 +167,7 @@ def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
 
 
 def _recoding(text: str) -> tuple[str | None, str, Any]:
+    """Split a value of ``--recode`` into site, column and rules. Without a site, the rules are for all."""
     example = "write it as 'south:crp={from: CRP_mgdl, factor: 10}', or without south: for all sites"
     if (match := _RECODE.fullmatch(text)) is None:
         raise UsageError(f"--recode {text!r} lacks a column or its rules; {example}")
@@ -166,11 +177,12 @@ def _recoding(text: str) -> tuple[str | None, str, Any]:
         raise UsageError(f"--recode {text!r}: {error}; {example}") from None
 
 
-def cell(text: str) -> int | str:
+def int_or_text(text: str) -> int | str:
     """Return a column or a value as YAML would read it."""
     return int(text) if re.fullmatch(r"0|-?[1-9][0-9]{0,8}", text) else text
 
 
 def _listed(texts: Sequence[str]) -> list[str]:
+    """Split the values of a repeated option at their commas, except those after a backslash."""
     parts = (part.strip().replace(r"\,", ",") for text in texts for part in re.split(r"(?<!\\),", text))
     return [part for part in parts if part]

@@ -29,15 +29,18 @@ def run_lab(*, clients: int, client_port: int, aggregator_port: int, metrics_por
     Raises:
         FedjobError: If a port is in use, or a program ends.
     """
-    ports = range(client_port, client_port + clients)
-    scraped = range(metrics_port, metrics_port + clients + 1)
-    wanted = [(aggregator_port, "--aggregator-port"), *((port, "--client-port") for port in ports)]
-    wanted += [(port, "--metrics-port") for port in scraped]
-    if len({port for port, _ in wanted}) < len(wanted) or max(ports[-1], scraped[-1]) > 65535:
+    client_ports = range(client_port, client_port + clients)
+    metrics_ports = range(metrics_port, metrics_port + clients + 1)
+    aggregator_metrics, *client_metrics = metrics_ports
+    wanted = [(aggregator_port, "--aggregator-port"), *((port, "--client-port") for port in client_ports)]
+    wanted += [(port, "--metrics-port") for port in metrics_ports]
+    has_duplicates = len({port for port, _ in wanted}) < len(wanted)
+    if has_duplicates or max(client_ports[-1], metrics_ports[-1]) > 65535:
         raise UsageError("the ports of the lab must all be different")
+    # Try each port here, so that an error names this command's option and not that of a child process.
     for port, option in wanted:
         try:
-            listen(HOST, port, option=option).close()  # the programs would name their own options
+            listen(HOST, port, option=option).close()
         except CannotListenError as error:
             raise ProgramError(str(error)) from error
     stop = threading.Event()
@@ -52,11 +55,12 @@ def run_lab(*, clients: int, client_port: int, aggregator_port: int, metrics_por
             return stack.enter_context(closing(program))
 
         data = str(folder or Path(scratch) / "aggregator")
-        programs = [start("fedjob_aggregator", aggregator_port, scraped[0], "--dir", data)]
+        programs = [start("fedjob_aggregator", aggregator_port, aggregator_metrics, "--dir", data)]
         programs += [
-            start("fedjob_client", port, scraped[index + 1], "--index", str(index)) for index, port in enumerate(ports)
+            start("fedjob_client", port, client_metrics[index], "--index", str(index))
+            for index, port in enumerate(client_ports)
         ]
-        _explain([program.url() for program in programs], f"http://{HOST}:{scraped[0]}/metrics")
+        _explain([program.url() for program in programs], f"http://{HOST}:{aggregator_metrics}/metrics")
         while not stop.wait(LOOK_SECONDS):
             for program in programs:
                 if program.process.poll() is not None:

@@ -21,10 +21,11 @@ def show_logs(cluster: Cluster, which: ProgramFilter, *, follow: bool, tail: int
 
 
 def _show(run: Run, which: ProgramFilter, *, follow: bool, tail: int) -> int:
-    """Print lines as they arrive; in JSON, as one list unless more follow."""
+    """Print lines as they arrive. In JSON they form one list, or with ``follow`` one object each."""
     lines = run.iter_logs(role=which.role, index=which.index, tail=tail, follow=follow)
     if wants_json() and not follow:
         answer([line._asdict() for line in lines])
-    for line in lines:
-        answer(line._asdict(), str(line))
+    else:
+        for line in lines:
+            answer(line._asdict(), str(line))
     return 0

@@ -46,28 +46,33 @@ def show_model(source: Source) -> None:
         "metadata": metadata,
         "tensors": shapes,
     }
-    for workload in all_exports():
+    for workload in all_exports():  # each describes only checkpoints of its own kind, such as boosted trees
         fields, summary = workload.model_summary(data)
         document |= fields
         lines += summary
     lines += [f"  {item.name}  {item.dtype}  {'x'.join(map(str, item.shape)) or 'scalar'}" for item in tensors]
     answer(document, *lines)
-    _name_best(job, "`fedjob model pull --checkpoint best` exports it")
+    _mention_best_round(job, "`fedjob model pull --checkpoint best` exports it")
 
 
-def _name_best(job: FederatedJob, remedy: str) -> None:
+def _mention_best_round(job: FederatedJob, remedy: str) -> None:
     if best := best_round(job):
         say(f"note: this is the last model, and the best one is from {best}; {remedy}", stream=sys.stderr)
 
 
 def pull(source: Source, *, which: str | None, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
-    """Write a model and its card; see `Run.model`, which takes ``whose``, and `Model.save`."""
+    """Write a model and its card, the JSON file that describes it.
+
+    ``which`` is the value of ``--checkpoint``, and ``kind`` that of ``--format``. ``whose`` selects one client's model
+    by the arguments ``client``, ``alone`` and ``state_dir`` of `Run.model`.
+    """
     model = Run(source).model(which, **whose)
     path = model.save(file, format=kind, force=force)
     number = model.round
     added_format = workload_formats().get(kind)
     card = str(Path(path, added_format.card)) if isinstance(added_format, FolderFormat) else f"{path}.json"
-    is_checkpoint = kind == "safetensors" and Path(path).name != WEIGHTS  # an adapter gains its frozen tensors
+    # Under the name WEIGHTS, a LoRA adapter is saved with its frozen tensors, so the file has another digest.
+    is_checkpoint = kind == "safetensors" and Path(path).name != WEIGHTS
     answer(
         {"round": number, "digest": model.digest, "path": path, "card": card},
         f"model: {path} (round {number}{': the initial model, not trained yet' if number == 0 else ''}, {kind})",
@@ -75,7 +80,7 @@ def pull(source: Source, *, which: str | None, kind: str, file: Location | None,
         f"card: {card}",
     )
     if which is None and whose.get("client") is None:
-        _name_best(model._job, "add --checkpoint best to export it")  # noqa: SLF001 - saves a second request
+        _mention_best_round(model._job, "add --checkpoint best to export it")  # noqa: SLF001 - saves a second request
 
 
 def verify(source: Source) -> None:
@@ -83,8 +88,8 @@ def verify(source: Source) -> None:
     checked = verification(source)
     document = {"job": checked.job, "rounds": checked.rounds, "digest": checked.digest, "problems": checked.problems}
     document["models"] = checked.models
-    answer(document)
-    checked.check()
+    answer(document)  # prints only with `-o json`, and then also if there are problems
+    checked.check()  # raises if there are any
     lines = [f"rounds 0 to {checked.rounds}: none is missing or repeated, each starts from the model before it"]
     if kept := checked.models:
         lines.append(f"models of the rounds {', '.join(map(str, kept))}: their digests are those in the round log")

@@ -10,8 +10,12 @@ _HEAD_BYTES: Final = 1 << 20
 
 
 def check_new_manifest(file: Path, advice_for_data: str, *, force: bool = False) -> Path:
-    """Return the absolute folder of a manifest to write; raise `UsageError` if there is none, or the file must stay."""
-    if file.exists() and not (force and is_replaceable(file)):
+    """Return the absolute folder of a manifest to write; raise `UsageError` if there is none, or the file must stay.
+
+    ``advice_for_data`` is shown for an existing file that looks like data.
+    """
+    may_replace = force and is_replaceable(file)
+    if file.exists() and not may_replace:
         advice = "name a new one, as in `fedjob init other.yaml …`, or remove it"
         if is_replaceable(file):
             advice += ", or replace it with --force"
@@ -26,7 +30,10 @@ def check_new_manifest(file: Path, advice_for_data: str, *, force: bool = False)
 
 
 def is_replaceable(file: Path) -> bool:
-    """Return whether a file is a manifest. Without its ``--table``, a site's data would be taken for the target."""
+    """Return whether a file is a manifest.
+
+    If the user forgets ``--table`` in ``fedjob init --table north.csv``, the file to write is the site's data.
+    """
     if not file.is_file():
         return False
     with file_errors(file), file.open("rb") as stream:

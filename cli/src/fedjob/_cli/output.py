@@ -12,24 +12,24 @@ if TYPE_CHECKING:
 
 EXIT_INTERRUPTED: Final = 130
 
-_documents: Final[ContextVar[IO[str] | None]] = ContextVar("documents", default=None)
+_json_stream: Final[ContextVar[IO[str] | None]] = ContextVar("documents", default=None)
 """The stream to which `answer` writes JSON; ``None`` if it prints text."""
 
 
 @contextmanager
 def answers_in_json() -> Iterator[None]:
     """Make `answer` print JSON while the block runs. Everything else goes to standard error."""
-    token = _documents.set(sys.stdout)
+    token = _json_stream.set(sys.stdout)
     try:
         with redirect_stdout(sys.stderr):
             yield
     finally:
-        _documents.reset(token)
+        _json_stream.reset(token)
 
 
 def wants_json() -> bool:
     """Return whether the command was called with ``--output json``."""
-    return _documents.get() is not None
+    return _json_stream.get() is not None
 
 
 def answer(document: Any, *text: "str | Table") -> None:
@@ -39,7 +39,7 @@ def answer(document: Any, *text: "str | Table") -> None:
         document: The result. It may contain pydantic models and dataclasses.
         text: The lines and tables for users.
     """
-    if stream := _documents.get():
+    if stream := _json_stream.get():
         from pydantic_core import to_jsonable_python  # noqa: PLC0415 - keeps `fedjob --help` fast
 
         print(json.dumps(to_jsonable_python(document, exclude_none=True), allow_nan=False), file=stream, flush=True)

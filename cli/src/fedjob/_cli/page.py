@@ -1,4 +1,7 @@
-"""``fedjob open``, which serves a web page of jobs, and ``fedjob stop``, which reaches a local run by its page."""
+"""``fedjob open``, which serves a web page of jobs, and ``fedjob stop`` for a run on this machine.
+
+The second is here since a run is stopped by a request to the server of its page.
+"""
 
 import signal
 import time
@@ -20,7 +23,8 @@ from fedjob._results.source import Source
 
 def stop_run(folder: RunFolder) -> None:
     """Stop a run on this machine."""
-    if not withdraw(folder) or folder.is_running():
+    was_queued = withdraw(folder)  # keeps `fedjob federation serve` from resuming it
+    if not was_queued or folder.is_running():  # if it is neither running nor queued, `stop` reports that
         folder.stop()
     say(f"stopped; continue with: {folder.continuation()}")
     answer(folder.load())
@@ -51,7 +55,7 @@ def open_page(targets: Sequence[str], cluster: Cluster | None, *, has_browser: b
         if not sources:
             raise UsageError("there is no job to show; start one with: fedjob run FILE")
         if len(sources) == 1:
-            sources[0].load()
+            sources[0].load()  # raises if there is no such job
         server = stack.enter_context(closing(PageServer(sources)))
         answer({"url": server.url}, f"{server.url} shows the page until you press Ctrl-C")
         if has_browser:

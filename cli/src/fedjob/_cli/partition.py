@@ -22,8 +22,9 @@ def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -
     """Print the examples of each client, and draw them if ``plot`` is given."""
     os.environ["MPLBACKEND"] = "agg"  # a notebook sets a backend that may not be installed here
     records = Job.from_yaml(file, *overrides).partition(plot=plot)
-    notes = (f"note: {note}" for note in records.notes)
-    answer(records.details, *notes, *_summary(records.details), *([] if plot is None else [f"wrote {plot}"]))
+    table, differences = _summary(records.details)
+    written = [] if plot is None else [f"wrote {plot}"]
+    answer(records.details, *(f"note: {note}" for note in records.notes), table, differences, *written)
 
 
 def _summary(survey: Survey) -> tuple[Table, str]:
@@ -34,7 +35,7 @@ def _summary(survey: Survey) -> tuple[Table, str]:
     if classes <= MAX_COLUMNS:
         columns = [str(label) for label in range(classes)]
         cells = [[str(count or "·") for count in padded(share, classes)] for share in shown]
-    else:
+    else:  # too many for a column each, so only count the classes that a client has
         columns = ["classes"]
         cells = [[f"{sum(count > 0 for count in share.labels or ())} of {classes}"] for share in shown]
     rows = [[share.name, str(share.examples), *row] for share, row in zip(shown, cells, strict=True)]

@@ -1,7 +1,8 @@
 """The command `fedjob predict`: apply a job's model, and print the predictions as lines, JSON or CSV.
 
 A client process or a model server computes them. Its ``reply`` is the JSON of the route ``/predict``, with a list of
-``outputs``, and perhaps the ``probabilities`` of the classes and the true ``labels``.
+``outputs``, and perhaps the ``probabilities`` of the classes and the true ``labels``. ``which`` is the value of
+``--checkpoint``, and ``names`` maps the model's classes to their spelling in the sites' data.
 """
 
 import json
@@ -62,6 +63,7 @@ def _predict(
 ) -> None:
     code = Code(trainer_path.resolve()) if trainer_path else None
     if which == "final":
+        # For most jobs this gives None, the default model, so that their model servers can still answer.
         which = export_of(source.load()).final_checkpoint
     reply, names = prediction(source, inputs, which=which, code=code, model=model)
     notes: list[str] = list(reply.get("notes") or ())
@@ -83,6 +85,7 @@ def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
     outputs = reply["outputs"]
     labels = reply.get("labels")
     probabilities = reply.get("probabilities")
+    has_names = bool(names) or "classes" in reply
 
     @lru_cache(maxsize=1024, typed=True)
     def spelt(value: int | str) -> str:
@@ -91,11 +94,10 @@ def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
     def text(value: object) -> str:
         return spelt(value) if has_names and isinstance(value, int | str) else _text(value)
 
-    has_names = bool(names) or "classes" in reply
     if has_names and probabilities:
         reply["classNames"] = list(map(text, reply.get("classes") or range(len(probabilities[0]))))
     lines = [f"model of round {reply.get('round')}"]
-    inputs = reply.get("inputs")
+    inputs = reply.get("inputs")  # names of images, or texts
     titles = inputs or reply.get("ids")
     shows_probabilities = has_names or "notes" in reply
     for number, output in enumerate(outputs):
@@ -110,18 +112,18 @@ def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:
             classes = reply.get("classes") or (0, 1)
             line += f"  P({text(classes[1])}) = {by_class[1]:.3f}"
         elif reply.get("scale") == LOG_HAZARD_RATIO:
-            ratio = math.exp(output) if output < 700 else math.inf
+            ratio = math.exp(output) if output < 700 else math.inf  # exp overflows near 710
             line += f"  (log hazard ratio; hazard ratio {ratio:.3g})"
         lines.append(line)
     is_generated_text = inputs is not None and not has_names
-    if (
-        labels is not None
-        and not is_generated_text
-        and all(isinstance(value, int | str) for value in [*outputs, *labels])
-    ):
+    if labels is not None and not is_generated_text and _are_classes([*outputs, *labels]):
         right = sum(output == label for output, label in zip(outputs, labels, strict=True))
         lines.append(f"{right} of {len(labels)} right")
     answer(reply, *lines)
+
+
+def _are_classes(values: list[Any]) -> bool:
+    return all(isinstance(value, int | str) for value in values)
 
 
 def _title(entry: Any) -> str:

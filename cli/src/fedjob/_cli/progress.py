@@ -6,7 +6,7 @@ from threading import Event, Thread
 from typing import Final
 
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, ProgressColumn, TextColumn, TimeElapsedColumn
 
 from fedjob._cli.output import say
 from fedjob._results.progress import (
@@ -33,22 +33,25 @@ UNPLANNED_PERIOD: Final = 10
 
 
 class Display:
-    """The progress of a job, shown until `close`; without a bar if another program prints, too."""
+    """The progress of a job, shown until `close`. Turn ``has_bar`` off if another program prints to the terminal."""
 
     def __init__(self, *, has_bar: bool = True) -> None:
         self._is_live = has_bar and sys.stdout.isatty()
         console = Console()
-        columns = [
+        columns: list[ProgressColumn] = [
             TextColumn("{task.description}"),
             MofNCompleteColumn(),
             TextColumn("{task.fields[metrics]}"),
-            TextColumn("[dim]{task.fields[clients]}"),
-            TimeElapsedColumn(),
-            TextColumn("[dim]{task.fields[left]}"),
-            BarColumn(),
         ]
+        if console.width >= NARROW:
+            columns += [
+                TextColumn("[dim]{task.fields[clients]}"),
+                TimeElapsedColumn(),
+                TextColumn("[dim]{task.fields[left]}"),
+                BarColumn(),
+            ]
         self._bar = Progress(
-            *columns[: 3 if console.width < NARROW else None],
+            *columns,
             console=console,
             redirect_stdout=False,
             redirect_stderr=False,
@@ -97,11 +100,14 @@ class Display:
             say(notice)
 
     def _report_slow_rounds(self) -> None:
-        """Print once for each attempt that it takes much longer than the earlier rounds: the status does not change."""
-        reported = None
+        """Warn once of each attempt that takes much longer than the earlier rounds.
+
+        This needs a thread, since the status does not change while a round hangs, so nothing calls `update`.
+        """
+        reported_start = None
         while not self._has_ended.wait(SLOW_SECONDS / 2):
             status = self._status
             started = status.current_round.started_at if status.current_round else None
-            if started != reported and (slow := slow_round(status, utc_now())):
-                reported = started
+            if started != reported_start and (slow := slow_round(status, utc_now())):
+                reported_start = started
                 self._print(f"{status.message}; {slow}")

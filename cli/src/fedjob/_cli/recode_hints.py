@@ -1,4 +1,8 @@
-"""Show the ``--recode`` for a warning of the survey, whose text is written for a manifest."""
+"""Add an example of ``--recode`` to the warnings of ``fedjob init --table``.
+
+The warnings come from the *survey*, which compares the sites' tables. They name the field ``recode`` of a manifest,
+which the user does not have yet. The kind of a warning is recognised by its wording.
+"""
 
 import re
 import shlex
@@ -8,6 +12,7 @@ from typing import Final
 from fedjob_protocol._survey.warnings import CHECK_UNIT, RECODE
 
 _SUBJECT: Final = re.compile(r"""(?:(?P<sites>[^:'"]+): )?.*?(?:column|label) (['"])(?P<column>.+?)\2""")
+"""Finds the sites, if any, and the column in a warning such as ``north, south: column 'crp' …``."""
 _REPEAT: Final = (
     "note: after each correction, compare the tables again by repeating this command with --force; "
     "one mistake, such as a code of 999, can hide another, such as a wrong unit"
@@ -22,32 +27,33 @@ def with_recode_hints(lines: Sequence[str], sites: Collection[str]) -> Iterator[
         yield _REPEAT
 
 
-def _hint(line: str, known: Collection[str]) -> str:
+def _hint(line: str, known_sites: Collection[str]) -> str:
     kind, _, text = line.partition(": ")
     if kind != "warning" or RECODE not in text or not (subject := _SUBJECT.match(text)):
         return ""
-    # The survey does not tell the code, and cannot know the unit.
+    # A warning has neither the suspicious value nor the right unit, so the rules have placeholders. If it names no
+    # sites, the default prefix asks for one, or is empty if the rule suits all.
     if CHECK_UNIT in text:
         advice = "with your factor for FACTOR"
         rule = "factor: FACTOR"
-        unnamed = "SITE:"
+        default_prefix = "SITE:"
     elif "such as 9, 999" in text:
         advice = "if the code is 999"
         rule = "missing: [999]"
-        unnamed = ""
+        default_prefix = ""
     elif "such as 1900-01-01" in text:
         advice = "with that date as the file writes it"
         rule = 'missing: ["1900-01-01"]'
-        unnamed = ""
+        default_prefix = ""
     elif "under missing" in text:
         advice = "with that value for VALUE"
         rule = "missing: [VALUE]"
-        unnamed = "SITE:"
+        default_prefix = "SITE:"
     else:
         advice = "with your values for OLD and NEW"
         rule = "values: {OLD: NEW}"
-        unnamed = "SITE:"
+        default_prefix = "SITE:"
     sites = (subject["sites"] or "").split(", ")
-    prefixes = [f"{site}:" for site in sites] if all(site in known for site in sites) else [unnamed]
+    prefixes = [f"{site}:" for site in sites] if all(site in known_sites for site in sites) else [default_prefix]
     options = (shlex.quote(f"{prefix}{subject['column']}={{{rule}}}") for prefix in prefixes)
     return f"; {advice}, add {' '.join(f'--recode {option}' for option in options)}"

@@ -43,13 +43,15 @@ def write_report(
     if file is None and kind != "html":
         say(report.to_text(kind))
     else:
-        say(f"wrote {report.save(file or f'{Path(target).resolve().name}-report.html', format=kind)}")
+        destination = file or f"{Path(target).resolve().name}-report.html"
+        saved = report.save(destination, format=kind)
+        say(f"wrote {saved}")
         if figures is not None:
             say(f"wrote {', '.join(drawn)}" if drawn else "the report has no figures")
 
 
 def _default_format(file: Location | None) -> str:
-    """Return html whatever the file's ending, as in 0.2.0, but warn of one that promises something else."""
+    """Return html whatever the file's ending, since release 0.2.0 did. Warn of an ending such as ``.csv``."""
     ending = Path(file or "").suffix.lower().removeprefix(".")
     if ending in ("json", "csv", "docx", "odt", "pdf", "xlsx"):
         remedy = f"add -o {ending}" if ending in ("json", "csv") else "print it in a browser, or convert it with pandoc"
@@ -58,7 +60,10 @@ def _default_format(file: Location | None) -> str:
 
 
 def _later_run(folder: Path) -> Path | None:
-    """Find a rerun. A corrected job goes to ``study-2``, while the shell's history still reports on ``study``."""
+    """Return the newest later run of the same job, if there is one.
+
+    A corrected job runs in ``study-2``, so a user who repeats ``fedjob report runs/study`` gets the old results.
+    """
     files = [RunFolder(path).job_file for path in folder.parent.glob("*-[0-9]*") if _is_rerun(path, folder)]
     job_file = RunFolder(folder).job_file
     newest = max([job_file, *filter(Path.is_file, files)], key=lambda file: file.stat().st_mtime)

@@ -72,10 +72,10 @@ class RunOptions:
 def run(options: RunOptions, forks: ForkServer) -> int:
     """Run a job with programs that `forks` starts; return the exit code: 0 Complete, 1 Failed, 130 interrupted."""
     interrupt_on_signals()
-    gc.freeze()  # modules live until the end; to search them for garbage, then as well, takes a quarter of a second
+    gc.freeze()  # the garbage collector then skips the imported modules, which saves a quarter of a second
     with observed_by(_RunTerminal(options)):
         runner = _start(options, forks)
-    with suppress(KeyboardInterrupt), runner.attended():
+    with suppress(KeyboardInterrupt), runner.attended():  # on Ctrl-C, stops the job and waits for its end
         runner.join()
     try:
         return 0 if runner.result().status.phase is Phase.COMPLETE else EXIT_FAILED
@@ -100,7 +100,8 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
         include=options.include,
         environment=options.security.environment(),
     )
-    if file.is_dir():
+    is_flower_app = file.is_dir()
+    if is_flower_app:
         app = AppOptions(
             folder=file,
             overrides=options.overrides,
@@ -128,17 +129,20 @@ class _RunTerminal(Terminal):
     def training(self, path: Path, /) -> Iterator[OnChange]:
         started = time.monotonic()
         folder = RunFolder(path)
+        # A Flower app's ServerApp may train several times. Each time is a job, its stage, numbered from 1.
         stage = stage_of(folder.load()) if self._options.file.is_dir() else 0
+        has_server_app = stage != 0
+        is_first_job = stage <= 1
         url = folder.page_file.read_text(encoding="ascii")
         say(f"page: {url}")
         if self._options.opens_page:
             open_browser(url)
-        with closing(Display(has_bar=not stage)) as display:
+        with closing(Display(has_bar=not has_server_app)) as display:  # the app's output would break the bar
             yield display.update
         job = folder.load()
         for line in summary(job, folder, seconds=time.monotonic() - started):
             say(line)
-        if stage <= 1 and (continuation := _continuation(job, folder, self._options)):
+        if is_first_job and (continuation := _continuation(job, folder, self._options)):
             folder.continuation_file.write_text(continuation, encoding="utf-8")
             say(f"continue from round {job.status.rounds.committed} in a new run: {continuation}")
         answer(job)
@@ -153,7 +157,7 @@ def load_for_here(
         file: A manifest, or the folder of a Flower app.
         overrides: Overrides of fields of the manifest.
         run_config: Overrides of settings of the Flower app.
-        substitute: Leave out what the manifest of the Flower app cannot do.
+        substitute: Use fedjob's most similar strategy, leaving out what a manifest cannot do of the Flower app's own.
 
     Raises:
         ManifestError: If the job cannot run here, with all problems.
@@ -180,7 +184,9 @@ def _load(file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...], *
 def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> str | None:
     """Return the command that trains the remaining rounds of a failed job in a new run, if there is a trained model."""
     status = job.status
-    if status.phase is not Phase.FAILED or status.rounds.committed <= 0 or not (status.model and status.model.path):
+    if status.phase is not Phase.FAILED or status.rounds.committed <= 0:
+        return None
+    if status.model is None or not status.model.path:
         return None
     if not can_resume(job.spec):  # its message says what to change
         return None

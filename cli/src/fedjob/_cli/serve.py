@@ -23,7 +23,7 @@ from fedjob_protocol._runtime.process import utc_now
 TICK_SECONDS: Final = 0.2
 VIEW_SECONDS: Final = 1.0
 ENTRIES_PER_SECOND: Final = 200
-"""A large view is read less often, so that an idle hub stays idle."""
+"""Limits how often the view is read. It has an entry for each site, and one more for each site in each job."""
 
 
 def serve(process: HubProcess, requested: HubOptions, *, opens_page: bool) -> NoReturn:
@@ -32,6 +32,7 @@ def serve(process: HubProcess, requested: HubOptions, *, opens_page: bool) -> No
     hub = Hub(name, LocalHub(process.folder))
     with closing(FederationPage(hub)) as page, closing(SubmittedJobs(process.folder)) as jobs:
         view = _first_view(process, hub)
+        # The hub keeps the options of its earlier starts. The first flag is the URL, which is shown anyway.
         remembered = [flag for flag in process.options.flags()[1:] if flag not in requested.flags()]
         answer(
             {"name": name, "url": view.url, "folder": process.folder.path, "page": page.url},
@@ -44,7 +45,7 @@ def serve(process: HubProcess, requested: HubOptions, *, opens_page: bool) -> No
         )
         if opens_page:
             open_browser(page.url)
-        _attend(process, hub, jobs, view)
+        _supervise(process, hub, jobs, view)
 
 
 def _first_view(process: HubProcess, hub: Hub) -> FederationView:
@@ -55,16 +56,17 @@ def _first_view(process: HubProcess, hub: Hub) -> FederationView:
         time.sleep(TICK_SECONDS)
 
 
-def _attend(process: HubProcess, hub: Hub, jobs: SubmittedJobs, view: FederationView) -> NoReturn:
-    due = 0.0
+def _supervise(process: HubProcess, hub: Hub, jobs: SubmittedJobs, view: FederationView) -> NoReturn:
+    next_view_at = 0.0
     while True:
         process.keep_running()
         jobs.start_new()
-        if time.monotonic() >= due:
-            with suppress(FedjobError):  # a hub that has ended is reported above
+        if time.monotonic() >= next_view_at:
+            with suppress(FedjobError):  # `keep_running` deals with a hub that has ended
                 before = view
                 view = hub.view()
                 for line in changes(before, view):
                     say(f"{utc_now():%Y-%m-%d %H:%M:%S}  {line}")
-            due = time.monotonic() + max(VIEW_SECONDS, len(view.sites) * (len(view.jobs) + 1) / ENTRIES_PER_SECOND)
+            entries = len(view.sites) * (len(view.jobs) + 1)
+            next_view_at = time.monotonic() + max(VIEW_SECONDS, entries / ENTRIES_PER_SECOND)
         time.sleep(TICK_SECONDS)

@@ -20,6 +20,7 @@ def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
     from fedjob._engine.loop import loop_factory  # noqa: PLC0415 - slow, and most callers of this module have no loop
 
     async def main() -> Result:
+        # asyncio cancels the main task only on SIGINT, so the other signals raise that one.
         for number in {*STOP_SIGNALS} - {signal.SIGINT}:
             if IS_UNIX:
                 asyncio.get_running_loop().add_signal_handler(number, signal.raise_signal, signal.SIGINT)
@@ -28,7 +29,7 @@ def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         return await work()
 
     signal.signal(signal.SIGINT, signal.default_int_handler)  # shells make background jobs ignore it
-    gc.freeze()  # modules live until the end; to search them for garbage, then as well, takes a quarter of a second
+    gc.freeze()  # the garbage collector then skips the imported modules, which saves a quarter of a second
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main())
 

@@ -33,30 +33,31 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     lines = [f"{status.phase}: {status.message} ({seconds:.1f} s)"]
     if privacy := privacy_line(job):
         lines.append(f"privacy: {privacy}")
-    if not has_failed and (helped := baseline_line(job)):
-        lines.append(f"against training alone: {helped}")
+    if not has_failed and (comparison := baseline_line(job)):
+        lines.append(f"against training alone: {comparison}")
     warnings = [] if has_failed else logged_warnings(folder.path)
     lines += [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
     if has_failed or len(warnings) > MAX_WARNINGS:
         lines.append(f"logs: {folder.path / 'logs'}")
-    if not yields_model(job.spec):
+    if not yields_model(job.spec):  # its result is a report, as for a study with a formula
         if has_failed or status.model is None:
             return lines
         lines += export_of(job).result_lines(read_report(folder))
         return [*lines, f"digest: {status.model.digest}", "next:", f"  {_command(folder, 'report')}"]
-    if status.model is None or status.model.path is None or (has_failed and status.rounds.committed <= 0):
+    failed_untrained = has_failed and status.rounds.committed <= 0
+    if status.model is None or status.model.path is None or failed_untrained:
         return lines
     model = folder.path / leader_folder(job) / status.model.path
     results = final_results(folder, job)
     lines += result_lines(results)
-    if _has_model(job):
+    if _can_predict(job):
         lines.append(f"model: {model}")
     lines.append(f"digest: {status.model.digest}")
-    chosen = resulting_model(job)
+    chosen = resulting_model(job)  # the one that commands use by default; for boosted trees, the best
     if chosen and chosen.round != status.model.round:
         later = export_of(job).later_rounds
         lines.append(f"best: round {chosen.round}; report, predict and model pull leave out {later}")
-    elif _has_model(job) and (best := best_round(job)):
+    elif _can_predict(job) and (best := best_round(job)):
         last = f"the model above is from the last round, {status.model.round}"
         lines.append(f"best: {best}, which --checkpoint best selects; {last}")
     page = f"page: {_command(folder, 'open')}"
@@ -67,7 +68,8 @@ def _command(folder: RunFolder, *arguments: str) -> str:
     return shlex.join([program_name(), *arguments, str(folder.path)])
 
 
-def _has_model(job: FederatedJob) -> bool:
+def _can_predict(job: FederatedJob) -> bool:
+    """Return whether the job's model predicts something, and is not just the state of an algorithm."""
     return bool(job.spec.client_groups[0].trainer) or model_traits(job.spec.model.name).outcome is not Outcome.NONE
 
 
@@ -79,7 +81,7 @@ def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> l
     if has_report and status.phase is Phase.COMPLETE:
         lines.append(f"  {_command(folder, 'report')}")
     lines.append(f"  {_command(folder, 'rounds')}")
-    if _has_model(job):
+    if _can_predict(job):
         lines += _model_steps(job, folder)
     return lines
 
@@ -94,10 +96,11 @@ def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
         return f"  {_command(folder, 'model', 'pull', *options, *checkpoint)}"
 
     group = job.spec.client_groups[0]
-    has_data = needs_evaluator(job) or group.external is None
+    has_data = needs_evaluator(job) or group.external is None  # this machine has examples to predict
     unique_name = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}"
-    suggested = export_of(job).suggested_folder(job)
-    if suggested and not job.spec.model.exclude:
+    suggested = export_of(job).suggested_folder(job)  # a fine-tuned model is saved as a folder
+    has_personal_layers = bool(job.spec.model.exclude)
+    if suggested and not has_personal_layers:
         name = unique_name if Path(suggested.name).exists() else suggested.name
         pull_folder = pull("--format", suggested.format, "--file", f"{name}/")
         return [predict, pull_folder] if has_data else [pull_folder]
@@ -105,9 +108,9 @@ def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
         return [show, predict if has_data else pull()]
 
     description = next((record.description for record in folder.rounds(job, limit=1)), None)
-    is_module = description is not None and description.loading is not None
+    is_torch_module = description is not None and description.loading is not None
     home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
-    if not is_module and "torch" not in trainer_libraries(job, home):
+    if not is_torch_module and "torch" not in trainer_libraries(job, home):
         return [show, pull()]
     if group.trainer == FLOWER_TRAINER:
         return [show, pull("--format", "pt")]
@@ -122,6 +125,7 @@ def program_name() -> str:
     """Return the command that runs this program."""
     called = Path(sys.argv[0])
     on_path = shutil.which("fedjob")
-    if called.name != "fedjob" or (on_path and Path(on_path).resolve() == called.resolve()):
+    is_on_path = on_path is not None and Path(on_path).resolve() == called.resolve()
+    if called.name != "fedjob" or is_on_path:
         return "fedjob"
     return str(called)

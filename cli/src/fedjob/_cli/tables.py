@@ -24,10 +24,11 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_NAMED = 10
-"""Limit of the clients that a row names for each verdict."""
+"""Limit of the clients that a row names for each verdict on updates, such as ``Rejected`` or ``Clipped``."""
 MAX_CONTRIBUTORS = 20
 """Limit of the clients that a row lists."""
-_PRIVATE = ("epsilon", "seal")
+_PRIVACY_COLUMNS = ("epsilon", "seal")
+"""Shown only if a round has a value. The seal identifies the parties of a round under secure aggregation."""
 
 
 def table_of(columns: Iterable[str], rows: Iterable[Iterable[str]], *, left: Iterable[str]) -> Table:
@@ -54,19 +55,15 @@ def show_runs(paths: Sequence[Path]) -> None:
             jobs[path] = RunFolder(path).load()
         except FedjobError as error:
             say(f"fedjob: {error.message}", stream=sys.stderr)
-    rows = [_run(path, job, jobs.values()) for path, job in sorted(jobs.items(), key=lambda run: _created(run[1]))]
+    oldest_first = sorted(jobs, key=lambda path: _created(jobs[path]))
+    rows = [_run_row(path, jobs[path], jobs.values()) for path in oldest_first]
     columns = ("run", "state", "rounds", "metrics", "differs in")
-    cells = [
-        (
-            row["run"],
-            row["phase"],
-            rounds_text(jobs[Path(row["run"])].spec, max(row["committed"], 0)),
-            " ".join(f"{name} {rounded(value)}" for name, value in row["metrics"].items()) or "-",
-            " ".join(f"{name}={json.dumps(value)}" for name, value in row["differs"].items() if value is not None)
-            or "-",
-        )
-        for row in rows
-    ]
+    cells = []
+    for path, row in zip(oldest_first, rows, strict=True):
+        rounds = rounds_text(jobs[path].spec, max(row["committed"], 0))
+        metrics = " ".join(f"{name} {rounded(value)}" for name, value in row["metrics"].items())
+        differs = " ".join(f"{name}={json.dumps(value)}" for name, value in row["differs"].items() if value is not None)
+        cells.append((row["run"], row["phase"], rounds, metrics or "-", differs or "-"))
     answer(rows, table_of(columns, cells, left=columns))
 
 
@@ -74,54 +71,70 @@ def _created(job: FederatedJob) -> datetime:
     return job.metadata.creation_timestamp or datetime.min.replace(tzinfo=UTC)
 
 
-def _run(path: Path, job: FederatedJob, others: Iterable[FederatedJob]) -> dict[str, Any]:
+def _run_row(path: Path, job: FederatedJob, others: Iterable[FederatedJob]) -> dict[str, Any]:
     its_fields = dict(fields_of(dump(job)["spec"]))
-    alike = [dict(fields_of(dump(other)["spec"])) for other in others if other.metadata.name == job.metadata.name]
-    names = sorted(
-        {name for fields in alike for name in fields.keys() | its_fields if fields.get(name) != its_fields.get(name)}
-    )
+    differing: set[str] = set()
+    for other in others:
+        if other.metadata.name == job.metadata.name:
+            fields = dict(fields_of(dump(other)["spec"]))
+            differing |= {name for name in fields.keys() | its_fields if fields.get(name) != its_fields.get(name)}
+    is_interrupted = not is_finished(job.status) and not RunFolder(path).is_running()
     return {
         "run": str(path),
-        "phase": job.status.phase.value if is_finished(job.status) or RunFolder(path).is_running() else "Interrupted",
+        "phase": "Interrupted" if is_interrupted else job.status.phase.value,
         "committed": job.status.rounds.committed,
         "rounds": job.spec.rounds,
         "metrics": {metric.name: metric.value for metric in job.status.metrics},
-        "differs": {name: its_fields.get(name) for name in names},
+        "differs": {name: its_fields.get(name) for name in sorted(differing)},
     }
 
 
 def show_rounds(records: list[RoundRecord]) -> None:
     """Print rounds."""
-    names = sorted({name for record in records for name in record.metrics or {}})
+    metric_names = sorted({name for record in records for name in record.metrics or {}})
     judged = ["judged"] if any(record.judgements for record in records) else []
-    private = [name for name in _PRIVATE if any(_private(record)[name] != "-" for record in records)]
-    columns = ("round", "clients", "examples", *names, "seconds", "refused", "failed", *judged, *private, "digest")
-    rows = [_row(record, names, private, has_judged=bool(judged)) for record in records]
+    privacy_columns = [
+        name for name in _PRIVACY_COLUMNS if any(_privacy_cells(record)[name] != "-" for record in records)
+    ]
+    columns = (
+        "round",
+        "clients",
+        "examples",
+        *metric_names,
+        "seconds",
+        "refused",
+        "failed",
+        *judged,
+        *privacy_columns,
+        "digest",
+    )
+    rows = [_row(record, metric_names, privacy_columns, has_judged=bool(judged)) for record in records]
     answer(records, table_of(columns, rows, left=("clients", "judged", "seal", "digest")))
     if records and records[0].round == 0 and records[0].contributors and not wants_json():
         note = "round 0 is the initial model: its client has created it and counted its examples, but has not trained"
         say(f"note: {note}", stream=sys.stderr)  # scripts read the table from standard output
 
 
-def _private(record: RoundRecord) -> dict[str, str]:
+def _privacy_cells(record: RoundRecord) -> dict[str, str]:
     return {
         "epsilon": epsilon_text(record.spending.epsilon) if record.spending else "-",
         "seal": (record.seal or "-").removeprefix("sha256:")[:12],
     }
 
 
-def _row(record: RoundRecord, names: list[str], private: list[str], *, has_judged: bool) -> list[str]:
+def _row(record: RoundRecord, metric_names: list[str], privacy_columns: list[str], *, has_judged: bool) -> list[str]:
     metrics = record.metrics or {}
     return [
+        # A round has a base if it did not start from the previous one, as after the training has diverged.
         str(record.round) if record.base is None else f"{record.round} (from {record.base.round})",
         _contributors(record),
         str(record.examples),
-        *(rounded(metrics[name]) if name in metrics else "-" for name in names),
+        *(rounded(metrics[name]) if name in metrics else "-" for name in metric_names),
         f"{record.duration_seconds:.3f}",
         str(len(record.refused)),
         str(len(record.failed)),
         *([_judged(record)] if has_judged else []),
-        *(_private(record)[name] for name in private),
+        *(_privacy_cells(record)[name] for name in privacy_columns),
         record.digest.removeprefix("sha256:")[:12],
     ]
 

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 QUIET_SECONDS: Final = 2.0
 """Time after which a command shows what it waits for."""
 
-_line: Final = threading.Lock()
-"""Held by the task that is shown: there is one line."""
+_spinner_lock: Final = threading.Lock()
+"""Held by the task that is shown. The terminal has one line for spinners, so other tasks show none meanwhile."""
 
 
 @contextmanager
@@ -46,14 +46,15 @@ def waiting(task: str) -> Iterator[OnBytes]:
     has_ended = threading.Event()
 
     def show() -> None:
-        if not has_ended.wait(QUIET_SECONDS) and _line.acquire(blocking=False):
+        is_slow = not has_ended.wait(QUIET_SECONDS)
+        if is_slow and _spinner_lock.acquire(blocking=False):
             with bar:
                 has_ended.wait()
-            _line.release()
+            _spinner_lock.release()
 
     def on_bytes(received: int, expected: int | None) -> None:
-        of = f" of {expected >> 20}" if expected else ""
-        bar.update(row, size=f": {received >> 20}{of} MB")
+        total = f" of {expected // 2**20}" if expected else ""
+        bar.update(row, size=f": {received // 2**20}{total} MB")
 
     thread = threading.Thread(target=show, daemon=True)
     if console.is_terminal:

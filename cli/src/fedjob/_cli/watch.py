@@ -27,9 +27,9 @@ def watch(target: str, cluster: Cluster | None) -> int:
     before = FederatedJobStatus()
     job = source.load()
     with closing(Display()) as display:
-        for job in source.versions():
+        for job in source.versions():  # the job now, and after each change
             display.update(job, before)
-            answer(job)
+            answer(job)  # prints only with `-o json`
             before = job.status
             if job.status.phase in TERMINAL:
                 break
@@ -39,7 +39,8 @@ def watch(target: str, cluster: Cluster | None) -> int:
     say(f"{job.status.phase}: {job.status.message}")
     if privacy := privacy_line(job):
         say(f"privacy: {privacy}")
-    if job.status.phase is Phase.COMPLETE and not yields_model(job.spec):
+    is_only_report = not yields_model(job.spec)  # as for a study with a formula
+    if job.status.phase is Phase.COMPLETE and is_only_report:
         _show_results(source, job)
     return 0 if job.status.phase is Phase.COMPLETE else EXIT_FAILED
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from fedjob._cluster.login import Login
 
 UNREACHABLE: Final = "Unreachable"
-"""Reason of an error that may pass."""
+"""Reason of a transient error, after which the request can be repeated."""
 RESOURCE: Final = "federatedjobs.fedjob.dev"
 """Full name of the resource; other projects use the same kind."""
 WITHOUT_FEDERATIONS: Final = "this cluster does not know federations; install or upgrade the chart with both its CRDs"
@@ -64,6 +64,7 @@ class Cluster:
 
     @override
     def __getstate__(self) -> dict[str, object]:
+        """Leave the connections and credentials out of a pickle; its reader logs in again."""
         return {name: value for name, value in vars(self).items() if name != "_login"}
 
     @cached_property
@@ -137,7 +138,7 @@ class Cluster:
         *,
         seconds: float | None = ANSWER_SECONDS,
     ) -> Iterator[urllib3.BaseHTTPResponse]:
-        """Yield a successful answer before its body is read; ``seconds`` limits the silence."""
+        """Yield a successful answer before its body is read; ``seconds`` is the longest wait for its next bytes."""
 
         def send() -> urllib3.BaseHTTPResponse:
             return self._login.send(
@@ -166,7 +167,7 @@ class Cluster:
                     warn(f"warning: {warning.removeprefix('299 - ')}")
                 yield response
         except urllib3.exceptions.HTTPError as error:
-            cause = str(getattr(error, "reason", error)).rpartition("): ")[2]
+            cause = str(getattr(error, "reason", error)).rpartition("): ")[2]  # without "HTTPSConnection(host=…): "
             message = f"no cluster answers at {self._login.route}: {cause}; check your kubeconfig and the network"
             raise ClusterError(message, reason=UNREACHABLE) from error
 
@@ -177,17 +178,18 @@ def _refusal(url: str, status: int, raw: bytes, location: str) -> ClusterError:
     except ClusterError:
         answer = {}
     message = with_permission(str(answer.get("message") or error_detail(raw, status)))
-    if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}") and not answer.get("details"):
+    is_ours_missing = status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}")
+    if is_ours_missing and not answer.get("details"):  # the details name a missing object, so here the CRD is missing
         message = f"the cluster has no {RESOURCE}; install the Helm chart, and check it with `fedjob doctor`"
         if re.match(f"/{FEDERATIONS.prefix}/namespaces/[^/]+/{FEDERATIONS.plural}", url):
             message = WITHOUT_FEDERATIONS
         return ClusterError(message, reason="NotInstalled")
-    if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}"):
+    if is_ours_missing:
         message = f"{message} in {location}"
     if status == HTTPStatus.UNAUTHORIZED:
         message = f"the cluster does not accept your credentials ({message}); log in again"
-    may_pass = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS
-    return ClusterError(message, reason=UNREACHABLE if may_pass else str(answer.get("reason", "")))
+    is_transient = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS
+    return ClusterError(message, reason=UNREACHABLE if is_transient else str(answer.get("reason", "")))
 
 
 def parsed(text: str | bytes) -> Document:

@@ -144,7 +144,10 @@ def check_cluster(cluster: Cluster) -> list[Finding]:
 
 
 def verdict(findings: list[Finding], *, is_strict: bool = False) -> tuple[str, int]:
-    """Return the summary of all checks, and the exit code. Tenants' scripts rely on 0 if nothing needs a fix."""
+    """Return the summary of all checks, and the exit code.
+
+    Users with rights in only one namespace have to skip checks. Their scripts rely on the code 0 in that case.
+    """
     wrong = [finding.check for finding in findings if finding.status == "fix"]
     skipped = [finding.check for finding in findings if finding.status == "skipped"]
     rest = f" Not checked: {', '.join(skipped)}." if skipped else ""
@@ -152,12 +155,14 @@ def verdict(findings: list[Finding], *, is_strict: bool = False) -> tuple[str, i
         rest += " Your cluster's administrator can check what you may not read."
     if wrong:
         return f"Not ready. To fix: {', '.join(wrong)}.{rest}", EXIT_FAILED
-    if not set(ESSENTIAL).isdisjoint(skipped):
+    if any(check in skipped for check in ESSENTIAL):
         return (
             f"No problem was found, but it is unknown whether jobs would run.{rest}",
             EXIT_UNKNOWN if is_strict else 0,
         )
-    return (f"No problem was found.{rest}" if skipped else "Ready: all checks have passed."), 0
+    if skipped:
+        return f"No problem was found.{rest}", 0
+    return "Ready: all checks have passed.", 0
 
 
 def _checked(name: str, check: Callable[[Cluster], Finding], cluster: Cluster) -> Finding:
@@ -179,7 +184,7 @@ def _resource(cluster: Cluster) -> Finding:
             return Finding(check="resource", found=f"there is no {RESOURCE}", remedy=INSTALL)
         if error.reason == UNREACHABLE or error.message.startswith(NO_PERMISSION):
             raise
-        if error.reason != "AlreadyExists":  # the name is checked last
+        if error.reason != "AlreadyExists":  # the server checks the name last, so then all else was accepted
             remedy = "If a field is unknown, the CRD is from another version: upgrade the chart with its CRD."
             return Finding(check="resource", found=error.message, remedy=remedy)
     return Finding(check="resource", found=f"a job would be accepted in namespace {cluster.current_namespace}")
@@ -190,12 +195,12 @@ def _operator(cluster: Cluster) -> Finding:
     namespace = cluster.current_namespace
     now = utc_now()
     finding = operator_finding(operators.leases, now)
-    if not finding.remedy:
+    if finding.status == "ok":
         return finding
     if operators.installed:
         operator = operators.installed[0]
         return _not_running(operator["metadata"]["namespace"], is_starting=_is_starting(operator, now))
-    if operators.refusal:
+    if operators.refusal:  # the user may not look into other namespaces, so only unread jobs show that none is there
         if unread := _unread_jobs(cluster, now):
             text = f"none is running in namespace {namespace}, and no other has read job {shortened(unread, 3)}"
             return Finding(check="operator", found=text, remedy=INSTALL_HERE.format(namespace))
@@ -217,21 +222,23 @@ def _unread_jobs(cluster: Cluster, now: datetime) -> list[str]:
 def operator_leases(cluster: Cluster) -> list[Document]:
     """Return the Leases that show whether an operator runs the jobs of the namespace."""
     operators = find_operators(cluster)
-    # An operator that the user cannot see may have followed the uninstalled one of the namespace.
-    return operators.leases if operators.installed or not operators.refusal else []
+    # A Lease outlasts its uninstalled operator. It proves nothing if a successor may run where the user cannot look.
+    if operators.refusal and not operators.installed:
+        return []
+    return operators.leases
 
 
 def operator_finding(leases: list[Document], now: datetime) -> Finding:
     """Return whether an operator holds one of the Leases."""
     if not leases:
         return Finding(check="operator", found="none has ever run here", remedy=INSTALL)
-    held = {
-        f"{lease['spec'].get('holderIdentity')} in {lease['metadata']['namespace']}": now
-        - datetime.fromisoformat(lease["spec"]["renewTime"])
-        for lease in leases
-        if lease["spec"].get("renewTime") and lease["spec"].get("holderIdentity")
-    }
-    if running := [name for name, age in held.items() if age < OLD_LEASE]:
+    ages: dict[str, timedelta] = {}
+    for lease in leases:
+        holder = lease["spec"].get("holderIdentity")
+        renewed = lease["spec"].get("renewTime")
+        if holder and renewed:
+            ages[f"{holder} in {lease['metadata']['namespace']}"] = now - datetime.fromisoformat(renewed)
+    if running := [name for name, age in ages.items() if age < OLD_LEASE]:
         return Finding(check="operator", found=", ".join(running))
     return _not_running(leases[0]["metadata"]["namespace"])
 
@@ -239,10 +246,10 @@ def operator_finding(leases: list[Document], now: datetime) -> Finding:
 def _is_starting(operator: Document, now: datetime) -> bool:
     """Return whether the Deployment of an operator was created or rolled out a moment ago, and can have pods."""
     conditions = operator.get("status", {}).get("conditions") or ()
-    holding = {condition["type"]: condition for condition in conditions if condition["status"] == "True"}
-    if operator["spec"].get("replicas") == 0 or "ReplicaFailure" in holding:
+    true_by_type = {condition["type"]: condition for condition in conditions if condition["status"] == "True"}
+    if operator["spec"].get("replicas") == 0 or "ReplicaFailure" in true_by_type:
         return False
-    since = holding.get("Progressing", {}).get("lastUpdateTime") or operator["metadata"].get("creationTimestamp")
+    since = true_by_type.get("Progressing", {}).get("lastUpdateTime") or operator["metadata"].get("creationTimestamp")
     return since is not None and now - datetime.fromisoformat(since) < START_TIME
 
 
@@ -259,14 +266,17 @@ def _not_running(namespace: str, *, is_starting: bool = False) -> Finding:
 def _images(cluster: Cluster) -> Finding:
     """Check the images of the chart by the pods that use them."""
     operators = deployments(cluster)
-    if not (used := {image for operator in operators.items for image in images_of(operator)}):
+    used = {image for operator in operators.items for image in images_of(operator)}
+    if not used:
         hidden = f"no operator is installed in namespace {cluster.current_namespace}; to look in others, "
         return _skipped("images", hidden + operators.refusal if operators.refusal else "no operator is installed")
-    homes = {operator["metadata"]["namespace"] for operator in operators.items}
+    namespaces = {operator["metadata"]["namespace"] for operator in operators.items}
     operator_pods = [
-        pod for pod in visible(cluster, PODS, labelSelector=OURS).items if pod["metadata"]["namespace"] in homes
+        pod for pod in visible(cluster, PODS, labelSelector=OURS).items if pod["metadata"]["namespace"] in namespaces
     ]
-    pods = [*operator_pods, *(pod for pod in cluster.pods(JOB_LABEL) if used.issuperset(unavailable_images(pod)))]
+    # A pod that waits for a user's own image says nothing about the chart's.
+    job_pods = [pod for pod in cluster.pods(JOB_LABEL) if used.issuperset(unavailable_images(pod))]
+    pods = [*operator_pods, *job_pods]
     if missing := sorted({image for pod in pods for image in unavailable_images(pod)}):
         remedy = (
             "Push them to your registry, and set it as the chart's registry. On kind, run `kind load docker-image`."
@@ -278,7 +288,7 @@ def _images(cluster: Cluster) -> Finding:
 
 
 def _pulled_images(pod: Document) -> list[str]:
-    """Return the images of started containers, under their names in the spec: the status has the runtime's."""
+    """Return the images of started containers. The names are from the spec, since the runtime may rewrite them."""
     statuses = pod.get("status", {}).get("containerStatuses") or ()
     started = {item["name"] for item in statuses if item["state"].keys() & {"running", "terminated"}}
     return [container["image"] for container in pod["spec"]["containers"] if container["name"] in started]
@@ -295,7 +305,7 @@ def job_settings(operator: Document) -> Document:
     """Return the settings of all jobs in the Deployment of an operator."""
     container = operator["spec"]["template"]["spec"]["containers"][0]
     argument = next((item for item in container.get("args", []) if item.startswith("--jobs=")), "--jobs={}")
-    return dict(json.loads(argument.removeprefix("--jobs=").replace("$$", "$")))
+    return dict(json.loads(argument.removeprefix("--jobs=").replace("$$", "$")))  # Kubernetes reads $$ as $
 
 
 def images_of(operator: Document) -> set[str]:
@@ -363,7 +373,8 @@ def _federations(cluster: Cluster) -> Finding:
         return finding(found=f"there is no {FEDERATION_RESOURCE}", remedy=upgrade)
     job: Document = deepcopy(SMALL_JOB)
     job["spec"]["clientGroups"] = [{"name": "sites", "external": {"federation": "doctor"}}]
-    if not named_federations(cluster.request("POST", cluster.path(JOBS), job, dryRun="All", fieldValidation="Ignore")):
+    accepted = cluster.request("POST", cluster.path(JOBS), job, dryRun="All", fieldValidation="Ignore")
+    if not named_federations(accepted):
         return finding(found=f"the CRD {RESOURCE} drops external.federation", remedy=upgrade)
     problems = [f"{name}: {item.problem}" for name, item in federations.items() if item.problem]
     problems += [
@@ -384,18 +395,18 @@ def _versions(cluster: Cluster) -> Finding:
 
 def version_finding(jobs: list[Document]) -> Finding:
     """Return the unfinished jobs that report a program or volume of another version; their messages name both."""
-    mismatches = {
-        job["metadata"]["name"]: (reason, condition["message"])
-        for job in jobs
-        if not (status := job.get("status", {})).get("completionTime")
-        for condition in status.get("conditions", ())
-        for reason in (Reason.PROTOCOL_MISMATCH, Reason.UNSUPPORTED_FORMAT)
-        if condition["reason"] == reason or f"{reason}: " in condition.get("message", "")
-    }
+    mismatches: dict[str, tuple[Reason, str]] = {}
+    for job in jobs:
+        status = job.get("status", {})
+        if status.get("completionTime"):
+            continue
+        for condition in status.get("conditions", ()):
+            for reason in (Reason.PROTOCOL_MISMATCH, Reason.UNSUPPORTED_FORMAT):
+                if condition["reason"] == reason or f"{reason}: " in condition.get("message", ""):
+                    mismatches[job["metadata"]["name"]] = (reason, condition["message"])
     if not mismatches:
         this_version = f"fedjob {__version__} (protocol {PROTOCOL_VERSION}, format {FORMAT})"
         return Finding(check="versions", found=f"this is {this_version}; no job in this namespace reports a mismatch")
     named = shortened([f"job {name}: {message}" for name, (_, message) in mismatches.items()], 3, "; ")
-    return Finding(
-        check="versions", found=named, remedy=" ".join(sorted({item.remedy for item, _ in mismatches.values()}))
-    )
+    remedies = sorted({reason.remedy for reason, _ in mismatches.values()})
+    return Finding(check="versions", found=named, remedy=" ".join(remedies))

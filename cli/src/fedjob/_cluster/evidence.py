@@ -24,37 +24,40 @@ _CULPRIT: Final = re.compile(
     r"(?:Crashed|Terminated|InitContainerFailed|SidecarFailed|WaitingForContainer): "
     r"(?:(?:init container|container|sidecar) (?P<container>[a-z0-9-]+))?"
 )
-"""The part of a job's message about a container whose log has the cause."""
+"""The part of a job's message about a container whose log has the cause, such as ``client 3: Crashed: ``."""
 
 
 def missing_operator(source: ClusterJob, job: FederatedJob) -> Finding | None:
     """Return the finding that no operator runs an unfinished job; ``None`` if one does, or you may not see it."""
     with suppress(FedjobError, KeyError, ValueError):
         leases = [] if is_finished(job.status) else operator_leases(source.cluster)
-        # Without one, an operator may still hold a Lease of another name.
-        if leases and (finding := operator_finding(leases, utc_now())).remedy:
+        if not leases:  # that proves nothing, since an operator may hold a Lease of another name
+            return None
+        finding = operator_finding(leases, utc_now())
+        if finding.status == "fix":
             return finding
     return None
 
 
 def telling_log(source: ClusterJob, job: FederatedJob, message: str) -> tuple[str, ...]:
     """Return the last lines of the container that a message names, or else of the last pod that was deleted."""
-    records = list(job.status.ended_pods or ())
+    ended_pods = list(job.status.ended_pods or ())
     lines: list[LogLine] = []
     if match := _CULPRIT.search(message):
         index = int(match["index"]) if match["index"] else None
         which = ProgramFilter(job=job.metadata.name, role=match["role"], index=index).within(job)
-        records = [record for record in records if which.matches(record.role, record.index)]
+        ended_pods = [record for record in ended_pods if which.matches(record.role, record.index)]
         with suppress(FedjobError):  # the description matters more than its details
             lines = _newest_log(source, f"{which.selector()},{JOB_UID_LABEL}={job.metadata.uid}", match["container"])
-    if not lines and records:
-        lines = saved_log(job, max(records, key=lambda record: record.ended_at), tail=LINES)
+    if not lines and ended_pods:
+        lines = saved_log(job, max(ended_pods, key=lambda record: record.ended_at), tail=LINES)
     return tuple(printable(str(line)[:WIDTH]) for line in lines)
 
 
 def _newest_log(source: ClusterJob, selector: str, container: str | None) -> list[LogLine]:
     pods = source.cluster.pods(selector)
     for pod in sorted(pods, key=lambda pod: pod["metadata"].get("creationTimestamp", ""), reverse=True):
-        if (name := container or main_container(pod)) in shown_containers(pod):
+        name = container or main_container(pod)
+        if name in shown_containers(pod):
             return list(container_log(source, pod, name, tail=LINES))
     return []

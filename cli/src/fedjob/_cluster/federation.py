@@ -29,7 +29,7 @@ OPERATOR_SECONDS: Final = 30.0
 """Timeout for an operator to see a spec."""
 LOOK_SECONDS: Final = 0.2
 MAX_CONFLICTS: Final = 10
-_MAY_PASS: Final = frozenset(
+_TRANSIENT_REASONS: Final = frozenset(
     {HubReason.STARTING, HubReason.UNREACHABLE, Reason.VOLUME_UNAVAILABLE, Reason.UNSCHEDULABLE, Reason.EVICTED}
 )
 
@@ -70,9 +70,9 @@ class ClusterHub:
             raise ClusterError(f"{problem}; {remedy}", reason=error.reason) from error
 
     def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
-        """Return the body of a successful answer of the coordinator's port."""
+        """Send a request to the hub's administrative port, and return the body of a successful answer."""
         cluster = self.cluster
-        _, hub = self._ready()
+        _, hub = self._wait_until_ready()
         token = b64decode(cluster.request("GET", cluster.path(SECRETS, hub.secret))["data"]["token"]).decode()
         headers = {TOKEN_HEADER: token, PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Content-Type": "application/json"}
         url = cluster.path(PODS, f"https:{hub.pod}:{ADMIN_PORT}") + f"/proxy{path}"
@@ -88,9 +88,11 @@ class ClusterHub:
         self._edit_members(lambda members: [name for name in members if name not in names])
 
     def _edit_members(self, edit: Callable[[list[str]], list[str]]) -> None:
+        """Patch the list of sites until ``edit`` changes nothing. The pass after a patch waits for the hub."""
         for _ in range(MAX_CONFLICTS):
-            federation, _hub = self._ready()
+            federation, _hub = self._wait_until_ready()
             listed = federation.spec.members
+            # Without a list in the spec, start from the sites that the hub has.
             members = [site.name for site in federation.status.sites] if listed is None else list(listed)
             if (edited := edit(members)) == members:
                 return
@@ -106,12 +108,13 @@ class ClusterHub:
         raise ClusterError(f"another program keeps changing Federation {self.name}; edit spec.members in its manifest")
 
     def _warn_of_manifest(self, federation: Federation) -> None:
-        if '"members":' in federation.metadata.annotations.get(LAST_APPLIED_ANNOTATION, "") and not self._has_warned:
+        manifest_lists_sites = '"members":' in federation.metadata.annotations.get(LAST_APPLIED_ANNOTATION, "")
+        if manifest_lists_sites and not self._has_warned:
             self._has_warned = True
             remedy = "change your manifest too, since applying it restores its list and locks other sites out"
             warn(f"warning: spec.members of Federation {self.name} has changed; {remedy}")
 
-    def _ready(self) -> tuple[Federation, HubStatus]:
+    def _wait_until_ready(self) -> tuple[Federation, HubStatus]:
         """Wait until the hub runs under the present spec."""
         started = time.monotonic()
         with observer().waiting(f"waiting for the hub of {self.name}"):
@@ -125,7 +128,10 @@ class ClusterHub:
 
 
 def _patience_seconds(federation: Federation) -> float:
+    """Return how long to wait for a hub that is not ready: not at all, if only the user can remove the cause."""
     accepted = federation.status.condition(ACCEPTED)
     if accepted is None or accepted.observed_generation != federation.metadata.generation:
         return OPERATOR_SECONDS
-    return START_SECONDS if accepted.status is ConditionStatus.TRUE and federation.status.reason in _MAY_PASS else 0.0
+    if accepted.status is ConditionStatus.TRUE and federation.status.reason in _TRANSIENT_REASONS:
+        return START_SECONDS
+    return 0.0

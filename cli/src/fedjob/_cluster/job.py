@@ -75,13 +75,14 @@ class ClusterJob:
         *,
         starts_aggregator: bool = False,
     ) -> None:
+        # The arguments that name this job in a suggested command.
         self.target = name if cluster.namespace is None else f"{name} -n {cluster.namespace}"
         if cluster.named_context:
             self.target += f" --context {shlex.quote(cluster.named_context)}"
         self.cluster = cluster
         self.name = name
         self._starts_aggregator = starts_aggregator
-        self._headers: dict[str, dict[str, str]] = {}
+        self._headers: dict[str, dict[str, str]] = {}  # by the uid of the aggregator's pod
 
     @override
     def __getstate__(self) -> dict[str, object]:
@@ -98,16 +99,17 @@ class ClusterJob:
             ClusterError: If it is deleted, or the API server stays away.
         """
         known = self.load()
-        heard = time.monotonic()
+        last_contact = time.monotonic()
         yield known
         while (left := deadline - time.monotonic()) > 0:
             try:
                 for job in self._watch(known.metadata.uid, math.ceil(min(left, WATCH_SECONDS))):
-                    heard = time.monotonic()
+                    last_contact = time.monotonic()
                     if job.metadata.resource_version != known.metadata.resource_version:
-                        yield (known := job)
+                        known = job
+                        yield job
             except ClusterError as error:
-                if error.reason != UNREACHABLE or time.monotonic() - heard > OUTAGE_SECONDS:
+                if error.reason != UNREACHABLE or time.monotonic() - last_contact > OUTAGE_SECONDS:
                     raise
             time.sleep(max(min(LOOK_SECONDS, deadline - time.monotonic()), 0))
 
@@ -140,6 +142,7 @@ class ClusterJob:
         except ClusterError as error:
             warn(f"warning: job {self.name} is deleted, but its volumes may be kept; to list them, {error}")
             return []
+        # Kubernetes deletes the claims that the job owns.
         kept = [claim["metadata"] for claim in claims if not claim["metadata"].get("ownerReferences")]
         return [f"persistentvolumeclaim/{meta['name']}" for meta in kept if "deletionTimestamp" not in meta]
 
@@ -147,11 +150,11 @@ class ClusterJob:
         return self.cluster.request("PATCH", self.cluster.path(JOBS, self.name), changes)
 
     def is_running(self) -> bool:
-        """Return true: the description shows whether an operator runs the job."""
+        """Return true. Unlike a local run, the job has no process of its own that could be gone."""
         return True
 
     def continuation(self) -> str:
-        """Return nothing: the message of the job has the command."""
+        """Return no command for continuing the job, since on a cluster its status message has that."""
         return ""
 
     def events(self, job: FederatedJob) -> list[Document]:
@@ -203,7 +206,7 @@ class ClusterJob:
             until = f"{utc_now() + SERVED:%Y-%m-%dT%H:%M:%SZ}"
             try:
                 self._patch({"metadata": {"annotations": {SERVE_UNTIL: until}}})
-            except FedjobError as failure:
+            except FedjobError as failure:  # harmless if the aggregator is still running
                 refusal = failure
         if pod := self._aggregator(job):
             return pod
@@ -223,6 +226,7 @@ class ClusterJob:
             is_lost = condition is not None and condition.reason == Reason.VOLUME_UNAVAILABLE
             if is_lost or time.monotonic() > deadline:
                 raise ClusterError(f"job {self.name} does not serve its model: {message}")
+            # AggregatorReleased is left from the end of the job: the operator has not yet seen the request.
             if message != shown and condition and condition.reason != Reason.AGGREGATOR_RELEASED:
                 observer().notify(f"waiting for {message}")
                 shown = message
@@ -253,7 +257,10 @@ class ClusterJob:
         """Return the leader among the ready aggregators, or any if the leader is not known."""
         leader = job.status.aggregator.leader if job.status.aggregator else None
         aggregators = self.ready_pods(job, PodRole.AGGREGATOR)
-        return next((pod for pod in aggregators if leader in (None, pod["metadata"]["name"])), None)
+        for pod in aggregators:
+            if leader is None or pod["metadata"]["name"] == leader:
+                return pod
+        return None
 
     def ready_pods(self, job: FederatedJob, role: str) -> list[Document]:
         """Return the ready pods of a role, sorted by name."""
@@ -274,14 +281,17 @@ class ClusterJob:
         """Send a request to a pod: POST with a ``body`` as JSON or ``files`` as a form, otherwise GET."""
         scheme = "https:" if pod["metadata"].get("labels", {}).get(TLS_LABEL) == "true" else ""
         url = self.cluster.path(PODS, f"{scheme}{pod['metadata']['name']}:{port}") + f"/proxy{path}"
-        sent = {"Accept-Encoding": "identity", **(headers or {})}
+        all_headers = {"Accept-Encoding": "identity", **(headers or {})}
         data = None
         if files:
-            data, sent["Content-Type"] = urllib3.encode_multipart_formdata([("file", item) for item in files.items()])
+            data, all_headers["Content-Type"] = urllib3.encode_multipart_formdata(
+                [("file", item) for item in files.items()]
+            )
         elif body is not None:
             data = json.dumps(body).encode()
-            sent["Content-Type"] = "application/json"
-        with self.cluster.stream("GET" if data is None else "POST", url, data, sent, seconds=ANSWER_SECONDS) as answer:
+            all_headers["Content-Type"] = "application/json"
+        method = "GET" if data is None else "POST"
+        with self.cluster.stream(method, url, data, all_headers, seconds=ANSWER_SECONDS) as answer:
             received = bytearray()
             expected = answer.length_remaining
             for block in answer.stream(BLOCK_BYTES):

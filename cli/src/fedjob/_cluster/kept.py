@@ -1,7 +1,7 @@
 """Read the results of a deleted job from the volume claim that it has left behind.
 
 Commands such as ``fedjob model pull`` create a *reader*: a job that serves the claim read-only, and deletes itself
-after an hour. The claim's *record* has the spec of the deleted job.
+after an hour. The claim's *record* has the spec of the deleted job, and its *holder* is the job that last used it.
 """
 
 import time
@@ -23,7 +23,7 @@ PREFIXES: Final = ("pvc/", "persistentvolumeclaim/")
 READER_SECONDS: Final = 3600
 UNKNOWN: Final = "unknown"
 """Name of the model if the claim does not record its spec."""
-_ANY_SPEC: Final[Document] = {
+_PLACEHOLDER_SPEC: Final[Document] = {
     "rounds": MAX_ROUNDS,
     "model": {"name": UNKNOWN},
     "clientGroups": [{"name": "clients", "replicas": 1, "trainer": f"{UNKNOWN}:Trainer"}],
@@ -34,11 +34,15 @@ _ANY_SPEC: Final[Document] = {
 def serving_job(cluster: Cluster, target: str) -> str:
     """Return the job that has the results of ``target``: a job, a deleted job with one kept volume, or a claim."""
     if target.startswith(PREFIXES):
-        return _reader(cluster, cluster.request("GET", cluster.path(CLAIMS, target.partition("/")[2])))
+        _, _, claim_name = target.partition("/")
+        return _reader(cluster, cluster.request("GET", cluster.path(CLAIMS, claim_name)))
     try:
         return cluster.job(target).metadata.name
     except ClusterError as error:
-        if error.reason != "NotFound" or not (claims := _claims_of(cluster, target)):
+        if error.reason != "NotFound":
+            raise
+        claims = _claims_of(cluster, target)
+        if not claims:
             raise
     if len(claims) > 1:
         choices = ", ".join(
@@ -55,7 +59,8 @@ def _claims_of(cluster: Cluster, name: str) -> list[Document]:
         for claim in cluster.items(cluster.path(CLAIMS)):
             metadata = claim["metadata"]
             is_kept = not metadata.get("ownerReferences") and not metadata.get("deletionTimestamp")
-            is_named = name in (metadata["name"], metadata.get("labels", {}).get(JOB_LABEL), holder_of(claim)[0])
+            holder_name, _ = holder_of(claim)
+            is_named = name in (metadata["name"], metadata.get("labels", {}).get(JOB_LABEL), holder_name)
             if is_kept and is_named and (record := _record(claim)):
                 claims_by_job.setdefault(record.volume.job_uid, claim)
     return list(claims_by_job.values())
@@ -73,7 +78,8 @@ def _record(claim: Document) -> VolumeRecord | None:
 def _reader(cluster: Cluster, claim: Document) -> str:
     """Return the job that holds a claim; create a reader if there is none."""
     name, uid = holder_of(claim)
-    if not any(job["metadata"]["uid"] == uid for job in cluster.items(cluster.path(JOBS))):
+    holder_exists = any(job["metadata"]["uid"] == uid for job in cluster.items(cluster.path(JOBS)))
+    if not holder_exists:
         document = _reader_document(claim)
         name = document["metadata"]["name"]
         observer().notify(f"reading the kept claim {claim['metadata']['name']} through the job {name}")
@@ -85,7 +91,9 @@ def _reader(cluster: Cluster, claim: Document) -> str:
     source = ClusterJob(cluster, name)
     with observer().waiting("starting an aggregator for the claim"):
         for job in source.versions(time.monotonic() + START_SECONDS):
-            if not job.spec.aggregator.storage.read_only or (is_finished(job.status) and job.status.start_time):
+            is_reader = job.spec.aggregator.storage.read_only
+            has_read_claim = is_finished(job.status) and job.status.start_time is not None  # a reader trains nothing
+            if not is_reader or has_read_claim:
                 return name
             if is_finished(job.status) or job.status.reason in (Reason.CANNOT_CONTINUE, Reason.INVALID_POD_TEMPLATE):
                 break
@@ -100,7 +108,7 @@ def _reader_document(claim: Document) -> Document:
     record = _record(claim)
     if record is None:
         raise UsageError(f"claim {metadata['name']} is not that of an aggregator; those end in -aggregator-0")
-    spec = dump(record.spec) if record.spec else dict(_ANY_SPEC)
+    spec = dump(record.spec) if record.spec else dict(_PLACEHOLDER_SPEC)
     spec |= {"suspend": False, "serve": {}, "ttlSecondsAfterFinished": READER_SECONDS}
     spec["aggregator"] = {**spec["aggregator"], "storage": {"continueFrom": metadata["name"], "readOnly": True}}
     name = f"{record.volume.job[:28].rstrip('-')}-kept-{metadata['uid'][:6]}"

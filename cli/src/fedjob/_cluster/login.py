@@ -21,7 +21,7 @@ from fedjob_operator._adapters.kube.login.kubeconfig import SERVICE_ACCOUNT, fin
 from fedjob_operator._adapters.kube.login.pools import open_pool
 
 MAX_CONNECTIONS: Final = 256
-"""Each followed log holds one."""
+"""Size of the connection pool. ``fedjob logs --follow`` holds one connection for each container."""
 
 
 class Login:
@@ -46,7 +46,8 @@ class Login:
     def send(self, method: str, url: str, headers: Mapping[str, str], **options: Any) -> urllib3.BaseHTTPResponse:
         """Send a request. If the credentials are refused, the next request gets new ones."""
         with _login_errors():
-            ticket = self.authenticator.ticket()  # before the spinner, which would overwrite a plugin's questions
+            # A login plugin may ask the user questions, which the spinner below would overwrite.
+            ticket = self.authenticator.ticket()
         # http.client writes Latin-1, and the API server reads UTF-8.
         sent = urllib3.HTTPHeaderDict([(name, value.encode().decode("latin-1")) for name, value in ticket.headers])
         sent.update(headers)
@@ -57,7 +58,8 @@ class Login:
         return response
 
     def _pool(self, tls: ssl.SSLContext | None) -> urllib3.PoolManager:
-        if (pool := self._pools.get(tls)) is None:  # open connections keep the earlier certificate
+        """Return the pool for these TLS settings. New ones replace it, since connections keep their certificate."""
+        if (pool := self._pools.get(tls)) is None:
             name = self.profile.cluster.tls_server_name
             pool = open_pool(tls, self.authenticator.proxy, server_hostname=name, maxsize=MAX_CONNECTIONS)
             self._pools = {tls: pool}

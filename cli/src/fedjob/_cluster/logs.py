@@ -1,7 +1,8 @@
 """Read or follow the logs of a job on a cluster, for ``fedjob logs`` and `Run.logs`.
 
 The lines come from existing pods, from the status and the Secrets in which the operator saves the logs of deleted pods,
-and from the aggregator's log of failed clients, which has their tracebacks.
+and from the aggregator's log of failed clients, which has their tracebacks. ``which`` selects programs by role and
+index. ``tail`` is the number of lines from the end of each log; -1 means all.
 """
 
 import queue
@@ -36,14 +37,16 @@ def pod_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator
     job = source.load()
     started: list[Document] = []
     yield from saved_logs(job, which, tail=tail)
-    # The operator saves a log before it deletes the pod, so in this order no pod falls between the two.
+    # Read existing pods before the Secrets. The operator saves a log before it deletes the pod, so none is missed.
     for pod in source.cluster.pods(_selector(job, which)):
         lines = [line for name in shown_containers(pod) for line in container_log(source, pod, name, tail=tail)]
         if lines or (shown_containers(pod) and tail == 0):
             started.append(pod)
         yield from lines
     yield from _deleted_logs(source, job, which, started, tail=tail)
-    for failure in _failures(source, job) if which.role in (None, PodRole.CLIENT) else ():
+    if which.role not in (None, PodRole.CLIENT):
+        return
+    for failure in _failures(source, job):
         if which.index in (None, failure.client):
             yield from failure_lines(failure)
 
@@ -75,22 +78,24 @@ def _deleted_logs(
 ) -> Iterator[LogLine]:
     """Yield the saved logs of other pods than those `shown`. If there is none, say why, unless the caller `waits`."""
     records = [ended for ended in job.status.ended_pods or () if ended.log and which.matches(ended.role, ended.index)]
-    known = {pod["metadata"]["uid"] for pod in shown} | {pod_uid(record.uid) for record in records}
-    roles = {pod["metadata"]["labels"].get(ROLE_LABEL) for pod in shown} | {record.role for record in records}
-    has_deleted = is_finished(job.status) or job.spec.suspend or has_on_demand_pods(job.spec)
+    shown_uids = {pod["metadata"]["uid"] for pod in shown} | {pod_uid(record.uid) for record in records}
+    shown_roles = {pod["metadata"]["labels"].get(ROLE_LABEL) for pod in shown} | {record.role for record in records}
+    expects_deleted_pods = is_finished(job.status) or job.spec.suspend or has_on_demand_pods(job.spec)
     try:
-        saved = [log for log in read_saved(source, job, which) if log.uid not in known]
+        saved = [log for log in read_saved(source, job, which) if log.uid not in shown_uids]
     except ClusterError as error:
-        if has_deleted or not (roles or waits):
+        leaves_nothing_to_show = not shown_roles and not waits
+        if expects_deleted_pods or leaves_nothing_to_show:
             warn(f"fedjob: cannot read the logs of deleted pods: {error}")
         return
     yield from saved_lines(saved, tail=tail)
-    roles |= {log.role for log in saved}
+    shown_roles |= {log.role for log in saved}
     if waits:
         return
-    if not roles:
+    wants_all = which.role is None and which.index is None
+    if not shown_roles:
         warn(f"fedjob: {why_no_log(job, which, source.target)}")
-    elif has_deleted and (which.role, which.index) == (None, None) and PodRole.CLIENT not in roles:
+    elif expects_deleted_pods and wants_all and PodRole.CLIENT not in shown_roles:
         warn(f"fedjob: {why_no_log(job, replace(which, role=PodRole.CLIENT), source.target)}")
 
 
@@ -103,7 +108,7 @@ def container_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> It
 
 def container_log(source: ClusterJob, pod: Document, container: str, *, tail: int) -> Iterator[LogLine]:
     """Yield the last lines of one container."""
-    with _tolerated(pod), source.cluster.stream("GET", _url(source, pod, container, tail)) as response:
+    with _skipping_unreadable_log(pod), source.cluster.stream("GET", _url(source, pod, container, tail)) as response:
         yield from _lines(pod, container, response)
 
 
@@ -119,7 +124,8 @@ def saved_log(job: FederatedJob, record: EndedPod, *, tail: int) -> list[LogLine
     name = pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal)
     program = f"pod/{name}/{record.container or PodRole.CLIENT}, deleted"
     lines = (record.log or "").splitlines()
-    lines = lines[max(len(lines) - tail, 0) :] if tail >= 0 else lines
+    if tail >= 0:
+        lines = lines[max(len(lines) - tail, 0) :]
     return [LogLine(program, line) for line in (f"{record.reason}: {record.message}", *lines)]
 
 
@@ -138,13 +144,13 @@ def followed_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Ite
                 waits = not (is_finished(job.status) or job.spec.suspend)
                 yield from saved_logs(job, which, tail=tail)
                 yield from _deleted_logs(source, job, which, started, tail=tail, waits=waits)
-            is_over = is_finished(job.status)
             is_first = False
             for pod in pods:
                 for container in shown_containers(pod):
                     if (key := (pod["metadata"]["uid"], container)) not in followers:
                         followers[key] = _Follower(source, pod, container, tail, lines.put)
-            is_over &= not any(follower.is_awaited() for follower in followers.values())
+            is_over = is_finished(job.status) and not any(follower.is_awaited() for follower in followers.values())
+            # Pass lines on until it is time to look for new pods; at the end, until the queue is empty.
             deadline = time.monotonic() + LOOK_SECONDS
             with suppress(queue.Empty):
                 while (left := deadline - time.monotonic()) > 0 or is_over:
@@ -172,7 +178,9 @@ class _Follower:
         try:
             with source.cluster.stream("GET", url, seconds=None) as response:
                 self._shutdown = response.shutdown
-                for line in _lines(self._pod, self._container, () if self._is_closed else response):
+                if self._is_closed:  # while connecting, when `close` had nothing to shut down
+                    return
+                for line in _lines(self._pod, self._container, response):
                     put(line)
         except ClusterError as error:
             if not self._is_closed and error.reason != "NotFound":
@@ -190,7 +198,7 @@ class _Follower:
 
 
 @contextmanager
-def _tolerated(pod: Document) -> Iterator[None]:
+def _skipping_unreadable_log(pod: Document) -> Iterator[None]:
     """Go on if only the log of this pod cannot be read."""
     try:
         yield
@@ -217,7 +225,9 @@ def shown_containers(pod: Document) -> list[str]:
 
 
 def _url(source: ClusterJob, pod: Document, container: str, tail: int) -> str:
-    query = {"container": container, **({"tailLines": str(tail)} if tail >= 0 else {})}
+    query = {"container": container}
+    if tail >= 0:
+        query["tailLines"] = str(tail)
     return f"{source.cluster.path(PODS, pod['metadata']['name'])}/log?{urlencode(query)}"
 
 

@@ -44,7 +44,8 @@ def watches(operator: Document, namespace: str) -> bool:
     """Return whether the Deployment of an operator runs the jobs of a namespace."""
     arguments = operator["spec"]["template"]["spec"]["containers"][0].get("args", [])
     named = [item.removeprefix(_NAMESPACES) for item in arguments if item.startswith(_NAMESPACES)]
-    return not named or not named[-1] or namespace in named[-1].split(",")
+    watched = named[-1] if named else ""  # the last option counts, and an empty one means all namespaces
+    return not watched or namespace in watched.split(",")
 
 
 def deployments(cluster: Cluster) -> Visible:
@@ -57,10 +58,10 @@ def deployments(cluster: Cluster) -> Visible:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operators:
-    """The traces of operators. A Lease outlasts `helm uninstall`, and an operator needs no Deployment."""
+    """The signs of operators. Neither suffices: a Lease outlasts `helm uninstall`, and a Deployment is optional."""
 
     leases: list[Document]
-    """Without those of operators that are known to watch only other namespaces, and without holders that are gone."""
+    """Leases of the operators that may watch the current namespace. A holder whose pod is gone is erased."""
     installed: list[Document]
     """Deployments of the operators of the current namespace."""
     has_others: bool
@@ -76,25 +77,26 @@ def find_operators(cluster: Cluster) -> Operators:
     with suppress(ClusterError):  # the Leases alone show whether any is running
         operators = visible(cluster, DEPLOYMENTS, labelSelector=OURS).items
     watching = [operator for operator in operators if watches(operator, cluster.current_namespace)]
-    others = {operator["metadata"]["namespace"] for operator in operators} - {
-        operator["metadata"]["namespace"] for operator in watching
-    }
+    all_homes = {operator["metadata"]["namespace"] for operator in operators}
+    watching_homes = {operator["metadata"]["namespace"] for operator in watching}
+    unrelated_homes = all_homes - watching_homes  # namespaces whose operators do not watch the current one
+    relevant_leases = [lease for lease in leases.items if lease["metadata"]["namespace"] not in unrelated_homes]
     return Operators(
-        leases=[_verified(cluster, lease) for lease in leases.items if lease["metadata"]["namespace"] not in others],
+        leases=[_without_gone_holder(cluster, lease) for lease in relevant_leases],
         installed=sorted(watching, key=lambda operator: operator["metadata"]["namespace"]),
-        has_others=bool(others),
+        has_others=bool(unrelated_homes),
         refusal=leases.refusal,
     )
 
 
-def _verified(cluster: Cluster, lease: Document) -> Document:
+def _without_gone_holder(cluster: Cluster, lease: Document) -> Document:
     """Return a Lease, without its holder if that pod is gone or being deleted.
 
     `helm uninstall` takes the operator's permissions with it, so the operator may be unable to release its Lease.
     """
     holder = lease["spec"].get("holderIdentity") or ""
     if _CHARTS_POD.fullmatch(holder):
-        with suppress(ClusterError):  # then only the Lease's age tells
+        with suppress(ClusterError):  # if the pods cannot be listed, the caller judges by the Lease's age alone
             pods = cluster.items(PODS.path(lease["metadata"]["namespace"]), fieldSelector=f"metadata.name={holder}")
             if all("deletionTimestamp" in pod["metadata"] for pod in pods):
                 return {**lease, "spec": {**lease["spec"], "holderIdentity": ""}}

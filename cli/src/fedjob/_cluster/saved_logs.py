@@ -1,4 +1,7 @@
-"""Read the logs that the operator has saved of deleted pods, and explain why there are none."""
+"""Read the logs of deleted pods, which the operator has saved in Secrets, and explain why there are none.
+
+``fedjob logs`` shows them after those of existing pods. ``which`` selects programs by role and index.
+"""
 
 from collections.abc import Iterator
 
@@ -31,7 +34,9 @@ def saved_lines(logs: list[SavedLog], *, tail: int) -> Iterator[LogLine]:
     """Yield the last lines of each pod, and warn of the logs that the operator could not read."""
     for log in logs:
         lines = log.text.splitlines()
-        for line in lines[max(len(lines) - tail, 0) :] if tail >= 0 else lines:
+        if tail >= 0:  # -1 means all
+            lines = lines[max(len(lines) - tail, 0) :]
+        for line in lines:
             yield LogLine(f"pod/{log.pod}/{log.container}, deleted", line)
     if lost := [log for log in logs if log.problem]:
         others = f" and of {len(lost) - 1} more" if len(lost) > 1 else ""
@@ -52,14 +57,17 @@ def why_no_log(job: FederatedJob, which: ProgramFilter, target: str) -> str:
 def _cause(job: FederatedJob, which: ProgramFilter, target: str) -> str:
     if which.role == "server":
         return "no model server is running, and the logs of ended ones are not saved"
-    if which.role == PodRole.EVALUATOR and (which.index or not needs_evaluator(job)):
+    index = which.index or 0
+    if which.role == PodRole.EVALUATOR and (index != 0 or not needs_evaluator(job)):  # there is at most one
         return "it has no such evaluator"
-    if which.role == PodRole.AGGREGATOR and (which.index or 0) >= job.spec.aggregator.replicas:
+    if which.role == PodRole.AGGREGATOR and index >= job.spec.aggregator.replicas:
         return "it has no such aggregator"
-    if which.role == PodRole.CLIENT or (which.role is None and which.index and job.status.layout):
+    has_numbered_clients = bool(job.status.layout)  # true once the job is accepted
+    implies_client = which.role is None and index != 0 and has_numbered_clients  # every role has an index 0
+    if which.role == PodRole.CLIENT or implies_client:
+        is_one_client = which.index is not None and has_numbered_clients
         try:
-            is_one = which.index is not None and job.status.layout
-            groups = [client_group(job, which.index or 0)] if is_one else job.spec.client_groups
+            groups = [client_group(job, index)] if is_one_client else job.spec.client_groups
         except LookupError:
             return "it has no such client"
         if all(group.external is not None for group in groups):

@@ -1,7 +1,8 @@
 """Create a job on a cluster, for ``fedjob submit``, or the successor of a failed one, for ``fedjob resume``.
 
 The user's code goes along as an *archive* in a ConfigMap. Before anything is stored or replaced, a dry run shows
-whether the API server accepts the job, and keeps its settings of privacy and federation.
+whether the API server accepts the job, and keeps its settings of privacy and federation. The *traits* of a user's
+algorithm say what it needs. They are written into the job here, since the operator never imports a user's code.
 """
 
 import math
@@ -67,9 +68,7 @@ def create_job(
     job = _with_traits(job, code, options) if code else job
     if problems := unsupported_on_cluster(job.spec):
         raise ManifestError(problems)
-    origin = job.spec.model.init_from
-    if options.replace and origin and origin.federated_job and origin.federated_job.name == job.metadata.name:
-        raise UsageError(f"job {job.metadata.name} would replace the job that it starts from; give it another name")
+    _check_origin(job, options)
     if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
         fact = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
         warn(f"warning: metadata.namespace is ignored: {fact}; choose it with {option('--namespace')}")
@@ -77,14 +76,17 @@ def create_job(
         _warn_of_local_files(job, code.folder)
     document = _new_document(job, options)
     if archive := _archive(cluster, job, code, options):
-        archive.name_in(document)
+        archive.name_in(document)  # sets spec.code
     try:
         if archive:
             check_rights(cluster)
-        is_tried = bool(archive or options.replace or options.dry_run or _needs_answer(document))
-        exists = is_tried and _try_creation(cluster, document, options)
+        needs_dry_run = bool(archive or options.replace or options.dry_run or _has_critical_fields(document))
+        replaces_job = needs_dry_run and _try_creation(cluster, document, options)
     except ClusterError as error:
-        if not (code and archive and archive.fields.get("fallback") and error.message.endswith(WITHOUT_CODE)):
+        # The code is a fallback if the image may have the trainer. Then the job is worth trying without it.
+        is_fallback = code is not None and archive is not None and archive.fields.get("fallback")
+        is_about_code = error.message.endswith(WITHOUT_CODE)
+        if not (is_fallback and is_about_code):
             raise
         warn_unsent(error)
         return create_job(cluster, job, options=replace(options, code=False))
@@ -93,16 +95,35 @@ def create_job(
     if options.dry_run:
         return document
     with stored(cluster, archive, document) if archive else nullcontext():
-        if exists:
-            kept = ClusterJob(cluster, job.metadata.name).delete()
-            report = warn if kept and not observer().has_terminal else inform
-            deleted = f"deleted the earlier job {job.metadata.name} in {cluster.location}"
-            report(deleted + "".join(f"; its models stay in {claim}" for claim in kept))
+        if replaces_job:
+            _delete_earlier(cluster, job.metadata.name)
         return cluster.create(JOBS, document)
 
 
+def _check_origin(job: FederatedJob, options: SubmitOptions) -> None:
+    origin = job.spec.model.init_from
+    if origin is None or origin.federated_job is None:
+        return
+    if options.replace and origin.federated_job.name == job.metadata.name:
+        raise UsageError(f"job {job.metadata.name} would replace the job that it starts from; give it another name")
+
+
+def _delete_earlier(cluster: Cluster, name: str) -> None:
+    kept = ClusterJob(cluster, name).delete()
+    message = f"deleted the earlier job {name} in {cluster.location}"
+    message += "".join(f"; its models stay in {claim}" for claim in kept)
+    if kept and not observer().has_terminal:  # the Python API shows only warnings by default
+        warn(message)
+    else:
+        inform(message)
+
+
 def _with_traits(job: FederatedJob, code: Code, options: SubmitOptions) -> FederatedJob:
-    """Fill in the algorithm's traits. The images may have modules that this machine lacks, or another class."""
+    """Fill in the algorithm's traits by importing it.
+
+    A module that is missing here only gives a warning, since the images may have it. If no code is sent, the images
+    may also have another version of the class, so the manifest's own traits are trusted.
+    """
     if options.code is False and job.spec.strategy.traits:
         return job
     job, problems = probed(job, code, code.folder)
@@ -169,8 +190,8 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
     try:
         answer = cluster.create(JOBS, document, dry_run=True)
     except ClusterError as error:
-        if error.reason == "AlreadyExists" and options.replace:  # the name is checked last
-            if _needs_answer(document):
+        if error.reason == "AlreadyExists" and options.replace:  # the name is checked last, so all else was accepted
+            if _has_critical_fields(document):  # only a successful answer shows that they are kept, so try another name
                 unnamed = {**document["metadata"], "name": "", "generateName": f"{document['metadata']['name'][:30]}-"}
                 _try_creation(cluster, {**document, "metadata": unnamed}, replace(options, replace=False))
             return True
@@ -187,7 +208,7 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
         else:
             raise
         raise ClusterError(message, reason=error.reason) from error
-    # A webhook may remove the field, and a proxy the demand for strict validation.
+    # Even strict validation can lose a field: a webhook may remove it, or a proxy may drop the demand for strictness.
     if as_object(answer.get("spec")).get("privacy") != document["spec"].get("privacy"):
         raise ClusterError(WITHOUT_PRIVACY)
     if named_federations(answer) != named_federations(document):
@@ -195,8 +216,8 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
     return False
 
 
-def _needs_answer(document: Document) -> bool:
-    """Return whether a job has fields without which it would still run, but as another job."""
+def _has_critical_fields(document: Document) -> bool:
+    """Return whether a job has privacy or a federation. If a cluster dropped these, the job would run without them."""
     return "privacy" in document["spec"] or bool(named_federations(document))
 
 
@@ -233,12 +254,13 @@ def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
 
 
 def _carry_budget(job: FederatedJob, document: Document) -> None:
-    """Leave a continuation only the rest of the budget: it counts from zero, and epsilons add up."""
-    settings = job.spec.privacy and job.spec.privacy.differential
+    """Give a continuation only the rest of the privacy budget, since it counts its own epsilon from zero."""
+    settings = job.spec.privacy.differential if job.spec.privacy else None
     spent = job.status.privacy
     if not settings or not spent or not spent.epsilon:
         return
-    if (rest := math.floor((settings.max_epsilon - spent.epsilon) * 1e6) / 1e6) <= 0:
+    rest = math.floor((settings.max_epsilon - spent.epsilon) * 1e6) / 1e6  # rounded down to six decimals
+    if rest <= 0:
         remedy = "get its model with `fedjob model pull`"
         if best := better_model(job):
             remedy += f", or the best one, of round {best.round}, with --checkpoint best"
@@ -258,7 +280,8 @@ def continuation(job: FederatedJob, checkpoint: str, taken: Collection[str]) -> 
     """
     document = dump(job)
     base = re.sub(r"-[0-9]+$", "", job.metadata.name)[:MAX_BASE]
-    name = next(name for number in count(2) if (name := f"{base}-{number}") not in taken)
+    candidates = (f"{base}-{number}" for number in count(2))
+    name = next(candidate for candidate in candidates if candidate not in taken)
     document["metadata"] = {"name": name, "labels": dict(job.metadata.labels)}
     spec = document["spec"]
     spec.pop("suspend", None)  # it only released the aggregator of the failed job

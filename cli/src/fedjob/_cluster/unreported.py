@@ -1,4 +1,4 @@
-"""Find problems in the pods and claims of a job that its status, which names one cause, leaves out."""
+"""Find further problems in a job's pods and volume claims for ``fedjob describe``; its status names only one cause."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -29,7 +29,7 @@ class Unreported:
 
 
 def read_unreported(source: ClusterJob, job: FederatedJob, now: datetime, *, is_held_up: bool) -> list[Unreported]:
-    """Return the problems that you may see; those of pods only if the job is held up."""
+    """Return the problems that the user has the permission to see; those of pods only if the job is held up."""
     cluster = source.cluster
     selector = f"{JOB_UID_LABEL}={job.metadata.uid}"
     problems: list[Unreported] = []
@@ -42,7 +42,7 @@ def read_unreported(source: ClusterJob, job: FederatedJob, now: datetime, *, is_
 
 
 def program_title(job: FederatedJob, role: str, index: int) -> str:
-    """Return the title of a pod's program, which is a range of clients for a host."""
+    """Return the title of a pod's program, such as ``client 3``, or a range if the pod has several clients."""
     with suppress(LookupError):  # a pod may have any index in its labels
         if hosted_clients(job, role, index):
             return pod_title(job, index)
@@ -50,7 +50,7 @@ def program_title(job: FederatedJob, role: str, index: int) -> str:
 
 
 def of_claims(claims: list[Document]) -> Iterator[Unreported]:
-    """Yield the claims that last only as long as their pods."""
+    """Yield the claims that have been deleted. Kubernetes keeps such a claim only while a pod uses it."""
     for claim in claims:
         if "deletionTimestamp" in claim["metadata"]:
             name = claim["metadata"]["name"]
@@ -59,19 +59,23 @@ def of_claims(claims: list[Document]) -> Iterator[Unreported]:
 
 def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[Unreported]:
     """Yield what pods wait for, and why some have ended: during the open round, or without a ready successor."""
-    began = (job.status.current_round and job.status.current_round.started_at) or now
-    views = [(pod, document["spec"]) for document in pods if (pod := view(document))]
+    current = job.status.current_round
+    round_start = current.started_at if current and current.started_at else now
+    views = [(pod, document["spec"]) for document in pods if (pod := view(document))]  # skips pods of no job
     ready = {(pod.role, pod.index) for pod, _ in views if pod.phase is PodPhase.READY}
     for pod, spec in views:
         subject = program_title(job, pod.role, pod.index)
-        matters = pod.since >= began or (pod.role, pod.index) not in ready
+        exit_matters = pod.since >= round_start or (pod.role, pod.index) not in ready
+        cause = pod.waiting
+        if not cause and exit_matters:
+            cause = pod.exit
         scheduler = spec.get("schedulerName", "default-scheduler")
-        is_untouched = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
-        # The default scheduler is also silent while a volume is provisioned.
-        if is_untouched and scheduler != "default-scheduler" and now - pod.since > SCHEDULED_WITHIN:
+        is_unscheduled = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
+        # Another scheduler may not be installed. The default one is left out: it is also silent while a volume is made.
+        if is_unscheduled and scheduler != "default-scheduler" and now - pod.since > SCHEDULED_WITHIN:
             yield Unreported(subject, Reason.UNSCHEDULABLE, f"the scheduler {scheduler} has given its pod no node")
-        elif pod.role is PodRole.CLIENT and (cause := pod.waiting or (matters and pod.exit)):
+        elif pod.role is PodRole.CLIENT and cause:
             yield Unreported(subject, cause.reason, cause.message)
     for ended in job.status.ended_pods or ():
-        if ended.ended_at >= began and ended.reason in set(Reason):
+        if ended.ended_at >= round_start and ended.reason in set(Reason):
             yield Unreported(program_title(job, ended.role, ended.index), Reason(ended.reason), ended.message)

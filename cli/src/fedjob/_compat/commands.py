@@ -1,4 +1,7 @@
-"""Names of release 0.1.0 that fedjob itself does not use. Only `fedjob_protocol._compat.old_names` leads here."""
+"""Keep names of release 0.1.0 working for programs that import them, above all its wrapper of ``kubectl``.
+
+fedjob itself uses none of them. `fedjob_protocol._compat.old_names` redirects the old import paths here.
+"""
 
 import re
 import shutil
@@ -88,9 +91,10 @@ class Kubectl(Cluster):
         Raises:
             FedjobError: If it fails.
         """
-        output = ["--output=json"] if wants_json() else []  # it replaces another --output in the arguments
-        printed = self.run(*arguments, *output, text=text)
-        answer(parsed(printed) if output else None, printed.strip())
+        if wants_json():
+            answer(parsed(self.run(*arguments, "--output=json", text=text)))  # the last --output counts
+        else:
+            answer(None, self.run(*arguments, text=text).strip())
 
     @contextmanager
     def proxy(self) -> Iterator[Path]:

@@ -1,7 +1,8 @@
 """Estimate the memory of a client's process, from which a local run decides how many clients share one.
 
 Usually the client's largest library gives the estimate. If clients train with PyTorch and the machine may be too small,
-a child process measures the *need* of one: its memory at rest, at its peak, and on a GPU.
+a child process measures the *need* of one: its memory at rest, at its peak, and on a GPU. A client with several GPUs
+has one process, a *rank*, for each. A *forked* client shares the imported libraries with the others, and so is smaller.
 """
 
 from collections.abc import Collection, Mapping
@@ -33,7 +34,7 @@ FORKED_MEGABYTES: Final = {"numpy": 22, "sklearn": 22, "torch": 160}
 SPAWNED_MEGABYTES: Final = {"numpy": 60, "sklearn": 120, "torch": 280}
 """The same without a fork server."""
 COPIED_BYTES: Final = 100 * 10**6
-"""The part of its imports that a forked client with PyTorch copies as it runs, and its server."""
+"""Added to a measured, forked client, for the shared pages of PyTorch that it copies and for its HTTP server."""
 AMPLE_BYTES: Final = 2 * 10**9
 """With so much for each process, a custom trainer is not measured, which takes seconds."""
 
@@ -64,10 +65,11 @@ def measured_needs(
         # A Flower app is not measured, since its initial model runs the ServerApp.
         if processes.get(group.name) and has_torch and group.trainer != FLOWER_TRAINER:
             groups.append(group)
-    if all(group.clients_per_pod for group in groups) or _have_ample_room(job, groups, processes, machine, home):
+    user_has_chosen = all(group.clients_per_pod for group in groups)
+    if user_has_chosen or _have_ample_room(job, groups, processes, machine, home):
         return {}
-    job = with_layout(job)
-    by_kind: dict[object, Need | None] = {}
+    job = with_layout(job)  # gives each group its range of client indices
+    by_kind: dict[object, Need | None] = {}  # groups with the same trainer and devices are measured once
     needs = {}
     for entry in job.status.layout:
         if entry.count and (group := client_group(job, entry.first)) in groups:
@@ -85,16 +87,19 @@ def _have_ample_room(
     if sum(processes[group.name] for group in groups) < 2:  # there is nothing to choose
         return True
     ranks = {group.name: processes[group.name] * max(group.gpus, 1) for group in groups}
-    if 0 < len(machine.gpu_bytes) < sum(ranks[group.name] for group in groups if group.device is not Device.CPU):
+    gpu_ranks = sum(ranks[group.name] for group in groups if group.device is not Device.CPU)
+    must_share_gpus = 0 < len(machine.gpu_bytes) < gpu_ranks
+    if must_share_gpus:
         return False
-    is_doubled = bool(job.spec.training.local_baseline)  # by a second trainer, or at most by the second model
     needed = sum(ranks[group.name] * AMPLE_BYTES for group in groups if group.trainer)
     if built_in_ranks := sum(ranks[group.name] for group in groups if not group.trainer):
         ample_bytes = drafting_of(job.spec).ample_memory(job.spec, home)
         if ample_bytes is None:
             return False
         needed += built_in_ranks * ample_bytes
-    return needed * (2 if is_doubled else 1) <= machine.memory_bytes
+    if job.spec.training.local_baseline:  # each client also trains a model alone, which at most doubles its memory
+        needed *= 2
+    return needed <= machine.memory_bytes
 
 
 def _measured(job: FederatedJob, index: int, home: Path, import_path: str) -> Need | None:
@@ -123,7 +128,9 @@ def _measured(job: FederatedJob, index: int, home: Path, import_path: str) -> Ne
 
 
 def _with_imports(need: Need) -> Need:
+    """Add the memory of the libraries, which the measurement leaves out."""
     imports = COPIED_BYTES if HAS_FORK_SERVER else process_bytes(["torch"])
     least = process_bytes(["torch"])
-    peak, resting = (max(size + imports, least) for size in (need.peak_bytes, need.resting_bytes))
+    peak = max(need.peak_bytes + imports, least)
+    resting = max(need.resting_bytes + imports, least)
     return need.model_copy(update={"peak_bytes": peak, "resting_bytes": resting})

@@ -1,4 +1,7 @@
-"""Notice that a run is resumed with other code. That is allowed, since it may be a correction."""
+"""Warn if a run is resumed with other code. That is allowed, since it may be a correction.
+
+A new run records a digest of the user's Python files in an annotation, and ``--resume`` compares it.
+"""
 
 import hashlib
 from collections.abc import Collection
@@ -24,19 +27,20 @@ def with_code_digest(job: FederatedJob, code: Code, frozen: Collection[str] = ()
     """
     modules = own_modules(job)
     annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
-    with suppress(UsageError, OSError):
+    with suppress(UsageError, OSError):  # without a digest, only the warning is lost
         files = Selection(code, modules).files if modules else {}
-        if sources := [
-            content for name, content in sorted(files.items()) if name.endswith(".py") and name not in frozen
-        ]:
+        sources = [files[name] for name in sorted(files) if name.endswith(".py") and name not in frozen]
+        if sources:
             annotations[DIGEST_ANNOTATION] = hashlib.sha256(b"\0".join(sources)).hexdigest()
     return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
 
 
 def warn_of_changes(stored: FederatedJob, wanted: FederatedJob) -> None:
     """Warn if the remaining rounds will run other code than the run started with."""
-    before, now = (job.metadata.annotations.get(DIGEST_ANNOTATION) for job in (stored, wanted))
+    before = stored.metadata.annotations.get(DIGEST_ANNOTATION)
+    now = wanted.metadata.annotations.get(DIGEST_ANNOTATION)
     if before and now and before != now and not is_finished(stored.status):
         first = stored.status.rounds.committed + 1
-        files = "files of the algorithm or the trainer" if module_of(wanted.spec.strategy.name) else "trainer's files"
+        has_own_algorithm = bool(module_of(wanted.spec.strategy.name))
+        files = "files of the algorithm or the trainer" if has_own_algorithm else "trainer's files"
         warn(f"warning: the {files} have changed since the run started; the new code runs from round {first} on")

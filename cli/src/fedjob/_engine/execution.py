@@ -2,6 +2,9 @@
 
 `start_job` checks the job in the caller's thread. `run_job` then locks a folder, stores the job there and runs the
 operator's loop, in the thread of a `Runner`. A federation's job also has a *link* to that federation's server, the hub.
+
+The *wanted* job is that of the manifest, as opposed to the one that a resumed run has stored. The *traits* of a user's
+algorithm say what it needs, and are found by importing it. *Trackers* write metrics for TensorBoard or MLflow.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
@@ -73,7 +76,8 @@ class Plan:
 
 def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
     """Check a job, download its data, and start it."""
-    return Runner(partial(run_job, *checked(job, plan)), forks)
+    job, plan = checked(job, plan)
+    return Runner(partial(run_job, job, plan), forks)
 
 
 def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
@@ -89,7 +93,9 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
         run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
         link = kept_link(run, find_folder(federation, plan.home))
         job = _with_kept_traits(job, run.load())
-    if not (link and job.spec.strategy.traits):  # the user's files need not be those that such a run goes on with
+    # A resumed run of a federation keeps the code that its sites approved, so the user's present files do not count.
+    keeps_traits = link is not None and job.spec.strategy.traits is not None
+    if not keeps_traits:
         job = with_traits(job, plan.code, plan.home)
     check_here(job, plan.home)
     if federation and not plan.resume:
@@ -115,12 +121,14 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
     link = plan.link
     code_path = plan.code.write(folder.path / MODULES_FOLDER)
     has_certificate = link.has_tls if link else bool(plan.listen and plan.environment.get(TLS_CERT_VARIABLE))
-    wanted = with_certificate(with_code_digest(wanted, plan.code, link.files if link else {}), has_one=has_certificate)
+    wanted = with_code_digest(wanted, plan.code, frozen=link.files if link else {})
+    wanted = with_certificate(wanted, has_one=has_certificate)
     if link:
         wanted = link.noted_in(wanted)
         code_path = link.store(folder, code_path)
         link.warn_of_edits(plan.code)
-    wanted = packed(wanted, folder.load() if plan.resume else None, code_path, plan.home)
+    stored = folder.load() if plan.resume else None
+    wanted = packed(wanted, stored, code_path, plan.home)  # chooses how many clients share a process
     with file_errors(folder.job_file):
         if plan.resume:
             warn_of_changes(resumed(wanted, folder), wanted)
@@ -136,9 +144,9 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
         wanted, code_path = _store(wanted, plan, folder)
         preload(runner.forks, wanted, code_path)
         announce(wanted, folder)
-        is_app = wanted.spec.client_groups[0].trainer == FLOWER_TRAINER
-        limits = left_out(wanted.metadata.annotations) if is_app else []
-        caution(limits)
+        is_flower_app = wanted.spec.client_groups[0].trainer == FLOWER_TRAINER
+        omitted_parts = left_out(wanted.metadata.annotations) if is_flower_app else []
+        caution(omitted_parts)
         if has_external(wanted) and listening is not None:
             inform(f"clients join with: {join_command(wanted, public_url(listening, plan.environment))}")
             for line in algorithm_hints(wanted):
@@ -152,29 +160,33 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
             environment=_environment(plan),
         )
         job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs, link=plan.link))
-        caution(limits)
+        caution(omitted_parts)  # again, so that they stand beside the result
         return job
 
 
 def _environment(plan: Plan) -> Mapping[str, str]:
-    """A hub calls its aggregators on loopback, where a certificate for the public address would not match."""
+    """Return the programs' environment, in a federation without the certificate.
+
+    A hub calls its aggregators on loopback, where a certificate for the public address would not match.
+    """
     unwanted = (TLS_CERT_VARIABLE, TLS_KEY_VARIABLE) if plan.link else ()
     return {name: value for name, value in plan.environment.items() if name not in unwanted}
 
 
 @contextmanager
 def _claimed(wanted: FederatedJob, plan: Plan) -> Iterator[RunFolder]:
-    """Choose and lock the folder of a run."""
+    """Choose and lock the folder of a run. If another run takes a default folder first, choose the next one."""
     name = wanted.metadata.name
     for attempt in count(1):
         folder = choose(name, plan.folder, resume=plan.resume, parent=plan.runs)
-        is_free = partial(choose, name, folder.path, resume=False)
+        check_is_free = partial(choose, name, folder.path, resume=False)  # raises if the folder has a run
         try:
-            lock = folder.prepare(partial(check_resumed, wanted, folder) if plan.resume else is_free)
+            lock = folder.prepare(partial(check_resumed, wanted, folder) if plan.resume else check_is_free)
             break
         except UsageError:
             is_taken = folder.is_running() or folder.job_file.exists()
-            if plan.folder or plan.resume or not is_taken or attempt == MAX_CLAIMS:
+            may_choose_another = plan.folder is None and not plan.resume
+            if not is_taken or not may_choose_another or attempt == MAX_CLAIMS:
                 raise
     try:
         yield folder
@@ -190,9 +202,10 @@ def announce(job: FederatedJob, folder: RunFolder) -> None:
 
 
 def caution(lines: Iterable[str]) -> None:
-    """Report warnings that are part of a run's result."""
+    """Report warnings that are part of a run's result. A command prints them with it, on standard output."""
+    report = inform if observer().has_terminal else warn
     for line in lines:
-        (inform if observer().has_terminal else warn)(f"warning: {line}")
+        report(f"warning: {line}")
 
 
 def supervise(
@@ -212,6 +225,7 @@ def supervise(
         runner.begin(folder)
         with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)) as tracking:
             job = runner.drive(lambda: train(on_change))
+            # The job has ended, so the command that would resume it is obsolete.
             retry_while_busy(lambda: folder.continuation_file.unlink(missing_ok=True))
             with runner.stoppable(tracking.abandon):
                 tracking.wait()

@@ -1,6 +1,8 @@
 """Connect a run on this machine to the server of its federation, the *hub*.
 
-A new run is compared with the sites' offers, and the user's code is packed into an *archive* for the sites to approve.
+A new run is compared with the sites' *offers*, which describe their data and policies. The user's code is packed into
+an *archive* for the sites to approve.
+
 The run keeps that archive, so that it resumes with the approved code even if the user's files have changed.
 """
 
@@ -55,9 +57,10 @@ class HubLink:
 
     def noted_in(self, job: FederatedJob) -> FederatedJob:
         """Return a job that records the digest of the archive."""
-        notes = {name: text for name, text in job.metadata.annotations.items() if name != SENT_ANNOTATION}
-        notes |= {SENT_ANNOTATION: digest_of(self.archive)} if self.archive else {}
-        return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": notes})})
+        annotations = {name: text for name, text in job.metadata.annotations.items() if name != SENT_ANNOTATION}
+        if self.archive:
+            annotations[SENT_ANNOTATION] = digest_of(self.archive)
+        return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
 
     def store(self, run: RunFolder, import_path: str) -> str:
         """Keep the archive in a locked run, and return an import path on which its files come first."""
@@ -93,34 +96,45 @@ class HubLink:
         async def code(_job: FederatedJob) -> bytes:
             return self.archive or b""
 
-        sent = digest_of(self.archive) if self.archive else None
-        start = _initial_digest(settings)
-        return HttpHub(session, job_key=settings.job_key, access=access, code=code, code_digest=sent, init_digest=start)
+        return HttpHub(
+            session,
+            job_key=settings.job_key,
+            access=access,
+            code=code,
+            code_digest=digest_of(self.archive) if self.archive else None,
+            init_digest=_initial_digest(settings),
+        )
 
 
 def _initial_digest(settings: LocalSettings) -> str | None:
+    """Return the digest of the model file that the job starts from, if it has one."""
     job = RunFolder(settings.folder).load()
-    if (origin := job.spec.model.init_from) is None or origin.file is None:
+    origin = job.spec.model.init_from
+    if origin is None or origin.file is None:
         return None
-    if job.status.federation and job.status.rounds.committed >= 0:  # the file is not read again
+    has_initial_model = job.status.rounds.committed >= 0  # then the run does not read the file again
+    if job.status.federation and has_initial_model:
         return job.status.federation.init_from
-    with file_errors(file := Path(settings.trainer_path, origin.file)), file.open("rb") as stream:
+    file = Path(settings.trainer_path, origin.file)
+    with file_errors(file), file.open("rb") as stream:
         return f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
 
 
 def new_link(
     job: FederatedJob, home: Path, code: Code, include: tuple[str, ...], *, sends_code: bool | None
 ) -> HubLink:
-    """Compare a job with the catalogue, and pack its code; raise `FedjobError` if the sites could not run it."""
+    """Compare a job with the sites' offers, and pack its code; raise `FedjobError` if the sites could not run it."""
     hub = running_hub(federation_of(job.spec) or "", near=home)
     url = urlsplit(hub.view().url)
     if has_tls(job.spec) and url.scheme != "https":
         try:
-            check_reach(url.hostname or "", "", is_insecure=False)
+            check_reach(url.hostname or "", problem="", is_insecure=False)  # passes only for loopback
         except CannotListenError:
             problem = f"spec.privacy demands TLS, but the sites reach {hub.name} at {url.geturl()}"
             raise UsageError(f"{problem}; serve it with an https URL") from None
-    is_sent = check_offers(job, hub.offers(), code, sends_code=True if include and sends_code is None else sends_code)
+    if include and sends_code is None:  # further files imply that code is sent
+        sends_code = True
+    is_sent = check_offers(job, hub.offers(), code, sends_code=sends_code)
     if not is_sent and (include or sends_code):
         flag = option("--include" if include else "--code")
         raise UsageError(f"the sites get no trainer or algorithm from {code.folder}; remove {flag}")
@@ -129,11 +143,12 @@ def new_link(
 
 
 def kept_link(run: RunFolder, federation: FederationFolder) -> HubLink:
-    """Return the link of an existing run. It may start before the hub does, which checks it again."""
+    """Return the link of an existing run, without calling the hub, which may start later and checks the job itself."""
     file = run.path / SENT_FOLDER / ARCHIVE_KEY
     digest = run.load().metadata.annotations.get(SENT_ANNOTATION)
     with file_errors(file):
         archive = file.read_bytes() if digest and file.exists() else None
     if digest and digest_of(archive or b"") != digest:
         raise ResultError(f"{file}, the code of the sites, is missing or damaged; restore it, or start a new run")
-    return HubLink(federation, archive, has_tls=True)  # this keeps what the run has recorded
+    # On resuming, only False has an effect: it would erase the run's record that it has a certificate.
+    return HubLink(federation, archive, has_tls=True)

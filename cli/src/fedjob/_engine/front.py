@@ -23,19 +23,19 @@ from fedjob_protocol._privacy.credentials import credential, pod_holder
 
 
 async def keep_aggregator(pods: LocalPods, template: FederatedJob, folder: RunFolder) -> NoReturn:
-    """Run an aggregator, and start it again if it ends.
+    """Run one aggregator with the settings of the server's manifest, the ``template``; start it again if it ends.
 
     Raises:
         FedjobError: If it ended before it was ready.
     """
     changed = asyncio.Event()
     pods.on_event = changed.set
-    alone = template.spec.aggregator.model_copy(update={"replicas": 1})
-    job = template.model_copy(update={"spec": template.spec.model_copy(update={"aggregator": alone})})
+    single_aggregator = template.spec.aggregator.model_copy(update={"replicas": 1})
+    job = template.model_copy(update={"spec": template.spec.model_copy(update={"aggregator": single_aggregator})})
     for ordinal in count():
         await pods.create(job, CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=ordinal))
         was_ready = False
-        while (pod := pods.pods()[-1]).phase is not PodPhase.EXITED:
+        while (pod := pods.pods()[-1]).phase is not PodPhase.EXITED:  # the newest process
             was_ready |= pod.phase is PodPhase.READY
             changed.clear()
             await changed.wait()
@@ -43,13 +43,16 @@ async def keep_aggregator(pods: LocalPods, template: FederatedJob, folder: RunFo
         if not was_ready:
             raise ProgramError(f"{problem}; {last_line(folder.path / 'logs' / 'aggregator.log')}")
         warn(f"{problem}; starting another")
-    raise AssertionError
+    raise AssertionError  # never reached, since `count` has no end
 
 
 async def send_report(
     root: str, index: int, job_key: str, report: SessionReport, *, wait: float
 ) -> SessionInstruction | None:
-    """Return the answer of the aggregator with this URL and index, or ``None`` if there is none."""
+    """Return the answer of the aggregator with this URL and index, or ``None`` if it does not answer.
+
+    The aggregator may hold its answer for ``wait`` seconds, until a user has requested a session.
+    """
     headers = {
         routes.TOKEN_HEADER: credential(job_key, pod_holder(PodRole.AGGREGATOR, index)),
         routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),

@@ -11,6 +11,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 
 def hosting_here(job: FederatedJob, import_path: str, home: Path) -> Hosting:
     """Return the libraries that a run would import, and the hosts that it would choose for custom trainers."""
-    has_own = any(group.trainer for group in job.spec.client_groups)
-    chosen, _ = choose_here(job, this_machine(), import_path, home if has_own else None)
+    has_custom_trainer = any(group.trainer for group in job.spec.client_groups)
+    # Without a home, no client's memory is measured, which saves seconds.
+    chosen, _ = choose_here(job, this_machine(), import_path, home if has_custom_trainer else None)
     return Hosting(libraries=libraries_of(job, import_path), chosen=chosen)

@@ -37,16 +37,16 @@ def check_registration(host: str, groups: Sequence[External] = (), environment: 
 
     Args:
         host: The address.
-        groups: Groups of clients that register; those with named members need the tokens of these.
-        environment: Of the aggregator.
+        groups: Groups of clients that register. If all name their members, no common token is needed.
+        environment: The aggregator's environment.
 
     Raises:
         FedjobError: If it is such an address, or a member has no token of its own.
     """
-    open_groups = [group for group in groups if not group.members]
     for group in groups:
         check_member_tokens(group.members)
-    if os.environ.get(REGISTRATION_TOKEN_VARIABLE) or (groups and not open_groups):
+    admits_only_members = bool(groups) and all(group.members for group in groups)
+    if os.environ.get(REGISTRATION_TOKEN_VARIABLE) or admits_only_members:
         return
     problem = f"anyone may register without {REGISTRATION_TOKEN_VARIABLE}"
     try:
@@ -87,8 +87,8 @@ def open_address(host: str, port: int, *, option: str, environment: Mapping[str,
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, environment.get(TLS_KEY_VARIABLE))
         except (OSError, ssl.SSLError) as error:
-            is_foreign = any(text in str(error) for text in ("MISMATCH", "NO_CERTIFICATE_ASSIGNED"))
-            reason = "the key does not belong to it" if is_foreign else error
+            is_wrong_key = any(text in str(error) for text in ("MISMATCH", "NO_CERTIFICATE_ASSIGNED"))
+            reason = "the key does not belong to it" if is_wrong_key else error
             raise UsageError(f"--tls-cert {certificate} cannot be used: {reason}") from error
     try:
         return listen(host, port, option=option)
@@ -105,12 +105,12 @@ def public_url(listening: socket.socket, environment: Mapping[str, str] = os.env
 def join_command(job: FederatedJob, url: str) -> str:
     """Return the command with which an external client joins a job."""
     token = f"{REGISTRATION_TOKEN_VARIABLE}=… " if _needs_token(job) else ""
-    return f"{token}SERVER_URL={url} fedjob-client{_own_data(job)}{algorithm_option(job)}"
+    return f"{token}SERVER_URL={url} fedjob-client{_data_options(job)}{algorithm_option(job)}"
 
 
 def algorithm_option(job: FederatedJob) -> str:
     """Return the option with which a site allows the job's algorithm, unless its policy does by default."""
-    algorithm = ClientConfig.naming(strategy_settings(job.spec))["algorithm"]
+    algorithm = ClientConfig.naming(strategy_settings(job.spec))["algorithm"]  # None if sites need not be told of it
     if not algorithm or _site_instructions(job):
         return ""
     return f" --algorithm {algorithm.name}"
@@ -128,22 +128,26 @@ def algorithm_hints(job: FederatedJob) -> list[str]:
 
 
 def _site_instructions(job: FederatedJob) -> list[str]:
+    """Return the lines, if any, with which the job's workload replaces the general advice for sites."""
     return drafting_of(job.spec).site_instructions(_data_names(job))
 
 
 def _data_names(job: FederatedJob) -> set[str]:
+    """Return the data sets of the external groups: each group's own, or else the job's."""
     groups = [group for group in job.spec.client_groups if group.external is not None]
     data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
     return {source.name for source in data if source is not None and source.name}
 
 
-def _own_data(job: FederatedJob) -> str:
+def _data_options(job: FederatedJob) -> str:
     """Return the options for the data that external clients of a job have to name."""
     names = _data_names(job)
-    # Only a policy allows or demands these.
-    if not traits(job.spec).trains or "table" in names or built_in_model(job.spec).data_set or client_privacy(job.spec):
+    # Analyses without training, tables, fine-tuning and privacy need settings that only a site's policy file has.
+    is_analysis = not traits(job.spec).trains
+    if is_analysis or "table" in names or built_in_model(job.spec).data_set or client_privacy(job.spec):
         return " --site site.yaml"
-    return "".join(f" --data {name}=FILE" for name in sorted(names - ({*DATA_SETS} - {IMAGES, TEXTS})))
+    known_without_option = set(DATA_SETS) - {IMAGES, TEXTS}
+    return "".join(f" --data {name}=FILE" for name in sorted(names - known_without_option))
 
 
 def _needs_token(job: FederatedJob) -> bool:
@@ -159,7 +163,7 @@ def open_listening(
     Raises:
         FedjobError: If it is missing, not safe or in use.
     """
-    if federation_of(job.spec):
+    if federation_of(job.spec):  # its sites connect to the federation's server instead
         return None
     external = {index: group.external for index, group in enumerate(job.spec.client_groups) if group.external}
     if address is None:
@@ -167,17 +171,18 @@ def open_listening(
             return None
         message = f"its clients register at the aggregator; set its address with {option('--listen')} 127.0.0.1:9000"
         raise ManifestError([Problem(f"spec.clientGroups[{min(external)}].external", message)])
+    host, port = address
     if external:
-        check_registration(address[0], [*external.values()], environment)
-    check_certificate(job, address[0], environment)
-    return open_address(*address, option=option("--listen"), environment=environment)
+        check_registration(host, [*external.values()], environment)
+    check_certificate(job, host, environment)
+    return open_address(host, port, option=option("--listen"), environment=environment)
 
 
 def check_certificate(job: FederatedJob, host: str, environment: Mapping[str, str]) -> None:
     """Raise `UsageError` if a job demands TLS, and other machines could reach it without."""
     if has_tls(job.spec) and not environment.get(TLS_CERT_VARIABLE):
         try:
-            check_reach(host, "", is_insecure=False)
+            check_reach(host, problem="", is_insecure=False)  # passes only for loopback
         except CannotListenError as error:
             problem = f"spec.privacy demands TLS, but there is no certificate to listen on {host} with"
             remedy = f"give one with {option('--tls-cert')}, or listen on 127.0.0.1 behind a proxy that adds TLS"

@@ -1,4 +1,8 @@
-"""Run a job on this machine: the operator's loop over local processes and a file."""
+"""Run a job on this machine with the operator's own loop, the `Reconciler`.
+
+Processes take the place of pods, and a file in the run's folder that of the API server. The ``ServerApp`` of a Flower
+app can steer the loop with a *direction*: the round that may begin, its clients, and the metrics of the last one.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -58,7 +62,7 @@ async def execute(
         stopped: Once it is set, the job ends with its last model.
         director: Directs the rounds.
         runs: Parent of the runs that the job may start from.
-        link: To the hub of the job's federation.
+        link: The connection to the server of the job's federation, its hub.
 
     Raises:
         FedjobError: If the file of the job disappears.
@@ -91,7 +95,7 @@ async def execute(
             async with background(stop(), "stop"):
                 job = await reconciler.run()
         except asyncio.CancelledError:
-            if hub:
+            if hub:  # so that the sites see the job as paused, and not as active
                 await hub.pause(folder.load())
             raise
         finally:

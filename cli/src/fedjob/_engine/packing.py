@@ -1,8 +1,8 @@
 """Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit.
 
-A *host* is a process with several clients, and a *packing* has their number for each client group. It follows from the
-machine's cores and memory, and from each process's *need* of memory. Under secure aggregation a host counts as one
-*party*, and a sum needs neither too few nor too many.
+A *host* is a process with several clients, and a *packing* maps the name of a client group to its clients per host. It
+follows from the machine's cores and memory, and from each process's *need* of memory. Under secure aggregation a host
+counts as one *party*, and a sum needs between ``minParties`` and `MAX_PARTIES` of them.
 """
 
 import math
@@ -32,7 +32,7 @@ from fedjob_protocol.config import Device
 MAX_UNPACKED: Final = 32
 """Largest job in which each client with a built-in trainer has a process."""
 NEGLIGIBLE: Final = 1e-6
-"""Chance that the participants of a round are in too few hosts for a secure sum."""
+"""The accepted chance that the participants of a round are in too few hosts for a secure sum."""
 
 
 def choose_packing(
@@ -45,8 +45,8 @@ def choose_packing(
 ) -> dict[str, int]:
     """Return ``clientsPerPod`` by name, for the groups that have none and need hosts.
 
-    A custom trainer may keep state in its module, which clients of a host would share. So it keeps its processes, and
-    its digest, as long as they fit into memory.
+    A custom trainer may keep state in its module, which clients of a host would share, and that would change the
+    model. So its clients keep their own processes as long as these fit into memory.
 
     Args:
         spec: A valid spec.
@@ -56,20 +56,26 @@ def choose_packing(
         measured: Replaces those for some groups, by name.
     """
     groups = [group for group in spec.client_groups if group.external is None]
-    costs = {group.name: _assumed(group, own_bytes if group.trainer else built_in_bytes) for group in groups}
-    costs |= measured or {}
-    free = [group for group in groups if group.clients_per_pod is None and costs[group.name].can_share]
-    sizes = {group.name: group_size(group) for group in free}
+    needs = {group.name: _assumed_need(group, own_bytes if group.trainer else built_in_bytes) for group in groups}
+    needs |= measured or {}
+    packable = [group for group in groups if group.clients_per_pod is None and needs[group.name].can_share]
+    sizes = {group.name: group_size(group) for group in packable}
     built_in = {group.name: sizes[group.name] for group in groups if group.name in sizes and group.trainer is None}
-    hosts = min((_most_hosts(need, machine) for need in costs.values()), default=1)
+    hosts = min((_most_hosts(need, machine) for need in needs.values()), default=1)
     if secure_aggregation(spec.privacy):
-        return _for_secure_sums(spec, (built_in, sizes), hosts, partial(_fits, spec, costs, machine))
+        return _for_secure_sums(spec, (built_in, sizes), hosts, partial(_fits, spec, needs, machine))
     chosen = _divided(built_in, hosts) if sum(map(group_size, groups)) > MAX_UNPACKED else {}
-    return chosen if _fits(spec, costs, machine, chosen) else _divided(sizes, hosts)
+    if _fits(spec, needs, machine, chosen):
+        return chosen
+    return _divided(sizes, hosts)  # custom trainers have to share processes too
 
 
-def _assumed(group: ClientGroup, size: int) -> Need:
-    """Built-in models adapt to the memory that a GPU has left. Whether a custom trainer uses one is not known."""
+def _assumed_need(group: ClientGroup, size: int) -> Need:
+    """Return the need of a process of ``size`` bytes that has not been measured.
+
+    On a GPU, only the CUDA context of a built-in model counts, since the model adapts to the memory that is left.
+    Whether a custom trainer uses a GPU is not known.
+    """
     has_context = group.trainer is None and group.device is not Device.CPU
     return Need(peak_bytes=size, resting_bytes=size, gpu_bytes=CONTEXT_BYTES if has_context else 0)
 
@@ -78,45 +84,49 @@ def _most_hosts(need: Need, machine: Machine) -> int:
     # Hosts get half of the memory; the rest is for their data and the other programs.
     hosts = min(machine.cores, machine.memory_bytes // 2 // need.peak_bytes)
     if need.gpu_bytes and machine.gpu_bytes:
-        gpus = len(machine.gpu_bytes) if need.is_spread else 1
-        hosts = min(hosts, min(machine.gpu_bytes) // need.gpu_bytes * gpus // need.gpus)
+        usable_gpus = len(machine.gpu_bytes) if need.is_spread else 1  # some trainers always use the first GPU
+        hosts_per_gpu = min(machine.gpu_bytes) // need.gpu_bytes
+        hosts = min(hosts, hosts_per_gpu * usable_gpus // need.gpus)
     return max(hosts, 1)
 
 
-def _fits(spec: FederatedJobSpec, costs: Mapping[str, Need], machine: Machine, chosen: Mapping[str, int]) -> bool:
-    return _shortage(with_packing(spec, chosen), costs, machine) is None
+def _fits(spec: FederatedJobSpec, needs: Mapping[str, Need], machine: Machine, chosen: Mapping[str, int]) -> bool:
+    return _shortage(with_packing(spec, chosen), needs, machine) is None
 
 
-def _shortage(spec: FederatedJobSpec, costs: Mapping[str, Need], machine: Machine) -> str | None:
+def _shortage(spec: FederatedJobSpec, needs: Mapping[str, Need], machine: Machine) -> str | None:
     """Name the memory that is too small for the client processes that run at the same time, if one is."""
     counts = host_counts(spec)
     total = max(sum(counts.values()), 1)
+    # The shares of all processes that train, and that exist, at one time. Only those that train reach their peak.
     training = Fraction(min(clients_per_round(spec) + over_select(spec), total), total)
     running = training if has_on_demand_pods(spec) else 1
-    sizes = {
+    mean_bytes = {
         name: running * need.resting_bytes + training * (need.peak_bytes - need.resting_bytes)
-        for name, need in costs.items()
+        for name, need in needs.items()
     }
-    if sum(counts[name] * size for name, size in sizes.items()) > machine.memory_bytes:
+    if sum(counts[name] * size for name, size in mean_bytes.items()) > machine.memory_bytes:
         return f"{machine.memory_bytes / 1e9:.1f} GB"
     if not machine.gpu_bytes:
         return None
-    # PyTorch keeps the memory of a GPU between trainings. A process takes the slots of its gpus, used or not.
-    users = [(running * counts[name], need) for name, need in costs.items() if need.gpu_bytes]
+    # PyTorch keeps a GPU's memory between trainings, so all running processes count. The first GPU is the fullest: it
+    # has its share of the processes that are spread over the GPUs, and all of those that are not.
+    gpu_count = len(machine.gpu_bytes)
+    users = [(running * counts[name], need) for name, need in needs.items() if need.gpu_bytes]
     spread = [(count, need) for count, need in users if need.is_spread]
-    widths = {max(group.gpus, 1) for group in spec.client_groups if group.name in costs}
-    most = math.ceil(
-        sum(count for count, _ in spread) * min(max(widths, default=1), len(machine.gpu_bytes)) / len(machine.gpu_bytes)
-    )
-    first = most * max((need.gpu_bytes for _, need in spread), default=0)
-    first += sum(math.ceil(count) * need.gpu_bytes for count, need in users if not need.is_spread)
-    return f"the {min(machine.gpu_bytes) / 1e9:.1f} GB of a GPU" if first > min(machine.gpu_bytes) else None
+    requested_gpus = {max(group.gpus, 1) for group in spec.client_groups if group.name in needs}
+    gpus_per_process = min(max(requested_gpus, default=1), gpu_count)  # assigned, whether it uses them or not
+    processes_per_gpu = math.ceil(sum(count for count, _ in spread) * gpus_per_process / gpu_count)
+    on_first_gpu = processes_per_gpu * max((need.gpu_bytes for _, need in spread), default=0)
+    on_first_gpu += sum(math.ceil(count) * need.gpu_bytes for count, need in users if not need.is_spread)
+    smallest_gpu = min(machine.gpu_bytes)
+    return f"the {smallest_gpu / 1e9:.1f} GB of a GPU" if on_first_gpu > smallest_gpu else None
 
 
 def _for_secure_sums(
     spec: FederatedJobSpec, choices: Sequence[Mapping[str, int]], hosts: int, fits: Callable[[Mapping[str, int]], bool]
 ) -> dict[str, int]:
-    """Choose hosts, which count as one party each. A sum needs neither too few nor too many parties.
+    """Choose a packing for secure aggregation, in which each host counts as one party.
 
     Args:
         spec: A valid spec with secure sums.
@@ -124,19 +134,28 @@ def _for_secure_sums(
         hosts: Number of hosts that suits the machine.
         fits: Tells whether a packing fits into memory.
     """
-    if over_select(spec) or (len(party_sizes(spec)) <= MAX_PARTIES and fits({})):
+    if over_select(spec):
         return {}
-    counts = (*range(min(hosts, MAX_PARTIES), MAX_PARTIES + 1), *range(min(hosts, MAX_PARTIES) - 1, 0, -1))
+    unpacked: dict[str, int] = {}
+    if len(party_sizes(spec)) <= MAX_PARTIES and fits(unpacked):
+        return unpacked
+    # Among equally good options the first wins: the number of hosts that suits the machine, then more, then fewer.
+    preferred = min(hosts, MAX_PARTIES)
+    counts = (*range(preferred, MAX_PARTIES + 1), *range(preferred - 1, 0, -1))
     options = [_divided(sizes, count) for sizes in choices for count in counts]
-    # Unpacked, the job may have any number of processes if few take part in a round.
     options = [packing for packing in options if len(party_sizes(with_packing(spec, packing))) <= MAX_PARTIES]
-    options.append({})
-    possible = [packing for packing in options if largest_sum(with_packing(spec, packing))[1] <= MAX_PARTIES]
+    options.append(unpacked)  # it may have any number of processes if few take part in a round
+    possible = []
+    for packing in options:
+        _, most_parties = largest_sum(with_packing(spec, packing))
+        if most_parties <= MAX_PARTIES:
+            possible.append(packing)
     if not possible:
-        return _divided(max(choices, key=len), 1)
+        all_groups = max(choices, key=len)
+        return _divided(all_groups, hosts=1)
 
     def drawbacks(packing: Mapping[str, int]) -> tuple[bool, bool, float]:
-        # Memory may run short, but a choice that rules out every sum is of no use.
+        # Worst is a packing that never has enough parties, then one that may not fit, then one that sometimes has few.
         risk = risk_of_few_parties(with_packing(spec, packing))
         return math.isinf(risk), not fits(packing), max(risk, NEGLIGIBLE)
 
@@ -152,14 +171,21 @@ def risk_of_few_parties(spec: FederatedJobSpec) -> float:
     selected = clients_per_round(spec)
     if len(sizes) <= few:
         return math.inf
-    # Each choice of so few parties holds all participants at most as often as the largest ones do.
-    return math.comb(len(sizes), few) * math.comb(sum(sizes[:few]), selected) / math.comb(sum(sizes), selected)
+    # A union bound: P(too few) <= (sets of `few` parties) * P(all participants are in the `few` largest parties).
+    sets_of_parties = math.comb(len(sizes), few)
+    selections_in_largest = math.comb(sum(sizes[:few]), selected)
+    all_selections = math.comb(sum(sizes), selected)
+    return sets_of_parties * selections_in_largest / all_selections
 
 
 def _divided(sizes: Mapping[str, int], hosts: int) -> dict[str, int]:
     """Share hosts among groups by their sizes, and return the clients of each host, if there are several."""
     total = sum(sizes.values())
-    packing = {name: math.ceil(size / max(round(hosts * size / total), 1)) for name, size in sizes.items() if size}
+    packing = {}
+    for name, size in sizes.items():
+        if size:
+            group_hosts = max(round(hosts * size / total), 1)
+            packing[name] = math.ceil(size / group_hosts)
     return {name: clients for name, clients in packing.items() if clients > 1}
 
 
@@ -206,7 +232,8 @@ def packing_note(
     clients = sum(map(group_size, groups.values()))
     hosts = sum(counts[name] for name in chosen)
     setting = f"--set 'spec.clientGroups[{min(groups)}].clientsPerPod=N'" if is_command else "clients_per_pod=N"
-    note = f"{clients} clients run in {hosts} process{'es' * (hosts > 1)}, up to {max(chosen.values())} in each"
+    processes = "processes" if hosts > 1 else "process"
+    note = f"{clients} clients run in {hosts} {processes}, up to {max(chosen.values())} in each"
     if measured:
         note += f" (a client needs {max(need.peak_bytes for need in measured.values()) / 1e9:.2f} GB)"
     if not any(group.trainer for group in groups.values()):
@@ -263,9 +290,8 @@ def packed(
     if stored and is_finished(stored.status):
         return packed_like(wanted, stored)
     before = packing_of(stored.spec) if stored else {}
-    spec = with_packing(
-        wanted.spec, {name: stated or before.get(name) for name, stated in packing_of(wanted.spec).items()}
-    )
+    fixed = {name: stated or before.get(name) for name, stated in packing_of(wanted.spec).items()}
+    spec = with_packing(wanted.spec, fixed)
     machine = this_machine()
     is_command = observer().has_terminal
     _check_gpus(spec, machine)
@@ -285,7 +311,7 @@ def packed(
     if chosen:
         note = packing_note(spec, chosen, machine, is_command=is_command, measured=measured)
         may_differ = any(group.trainer for group in spec.client_groups if group.name in chosen)
-        if may_differ and not is_command:  # Python shows no notes
+        if may_differ and not is_command:  # the Python API shows only warnings by default
             warn(note)
         else:
             inform(f"note: {note}")

@@ -31,9 +31,10 @@ def built_in_libraries(job: FederatedJob) -> list[str]:
 
 def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
     """Have the libraries imported while the aggregators start, or before that if these need them too."""
-    if all(group.external for group in job.spec.client_groups) and not needs_evaluator(job):
+    has_local_clients = not all(group.external for group in job.spec.client_groups)
+    if not has_local_clients and not needs_evaluator(job):
         return
-    if modules := rules_of(job.spec).preloaded_modules:
+    if modules := rules_of(job.spec).preloaded_modules:  # those of the job's workload, which aggregators need too
         forks.load(modules)
         return
     forks.load_later(shared_libraries(job, import_path), after_starts=job.spec.aggregator.replicas)
@@ -42,9 +43,9 @@ def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
 def shared_libraries(job: FederatedJob, import_path: str) -> list[str]:
     """Return the modules that are imported once for all clients."""
     libraries = libraries_of(job, import_path)
-    # The first optimizer of a process imports this, which takes as long as torch itself. If a version of it asks the
-    # driver for GPUs, no forked process can use them.
+    # The first optimizer of a process imports torch._dynamo, which takes as long as torch itself. It is not preloaded
+    # on a machine with GPUs: if it asked the driver for them, no forked process could use them.
     if "torch" in libraries and not any(Path(device).exists() for device in GPU_DEVICES):
         libraries.append("torch._dynamo")
-        libraries += rules_of(job.spec).modules_after_torch(job.spec)  # they import it too
+        libraries += rules_of(job.spec).modules_after_torch(job.spec)  # they import torch._dynamo too
     return libraries

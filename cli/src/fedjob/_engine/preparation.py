@@ -1,7 +1,8 @@
 """Write a job to the folder of a local run, as a new run or as the continuation of one.
 
 This does an API server's work: it gives a new job its uid, and refuses changes of immutable fields on ``--resume``. The
-*wanted* job is that of the manifest, as opposed to the stored one.
+*wanted* job is that of the manifest, as opposed to the stored one. A job's *packing* is the ``clientsPerPod`` of its
+groups: how many clients share a process.
 """
 
 from pathlib import Path
@@ -28,16 +29,18 @@ from fedjob_protocol._runtime.process import utc_now
 
 def with_certificate(job: FederatedJob, *, has_one: bool) -> FederatedJob:
     """Return a job that records whether its address has a certificate."""
-    notes = {name: text for name, text in job.metadata.annotations.items() if name != CERTIFICATE_ANNOTATION}
-    notes |= {CERTIFICATE_ANNOTATION: "true"} if has_one else {}
-    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": notes})})
+    annotations = {name: text for name, text in job.metadata.annotations.items() if name != CERTIFICATE_ANNOTATION}
+    if has_one:
+        annotations[CERTIFICATE_ANNOTATION] = "true"
+    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
 
 
 def note_lost_certificate(wanted: FederatedJob, folder: RunFolder) -> None:
     """Record it if a run that began with a certificate goes on without one."""
     job = folder.load()
-    is_lost = CERTIFICATE_ANNOTATION in job.metadata.annotations.keys() - wanted.metadata.annotations.keys()
-    if is_lost and not is_finished(job.status):
+    had_one = CERTIFICATE_ANNOTATION in job.metadata.annotations
+    has_one = CERTIFICATE_ANNOTATION in wanted.metadata.annotations
+    if had_one and not has_one and not is_finished(job.status):
         JobFile(folder.job_file).create(with_certificate(job, has_one=False))
 
 
@@ -72,10 +75,10 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         FedjobError: If the folder cannot be read.
     """
     job = folder.load()
-    stored = packing_of(job.spec)
-    is_repacked = any(stated and stated != (stored.get(name) or 1) for name, stated in packing_of(wanted.spec).items())
     status = job.status
-    wanted = packed_like(wanted, job)  # each client's state has its own folder
+    is_repacked = _changes_packing(wanted, job)
+    # The packing may change, since each client's state has its own folder. So it is left out of the comparison.
+    wanted = packed_like(wanted, job)
     problems = immutable_changes(
         job.spec,
         wanted.spec,
@@ -87,19 +90,32 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         problems = layout_problems(job.model_copy(update={"spec": wanted.spec}))
     if status.phase is Phase.FAILED and wanted.spec != job.spec:
         problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
+    # A sum of secure aggregation is sealed once its parties are fixed, and each process is one party.
     if is_repacked and is_sealed(job) and not is_finished(status):
         problems.append(Problem("spec.clientGroups", "clientsPerPod must stay: a sealed masked sum needs its parties"))
     if wanted.metadata.name != job.metadata.name:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
-    if (folder.path / MODULES_FOLDER).exists():  # the names of such modules are digests
+    # A notebook's class is in a module that is named after its digest, so an edit looks like another trainer.
+    has_notebook_classes = (folder.path / MODULES_FOLDER).exists()
+    if has_notebook_classes:
         edited = f"its code or a global has changed; use another folder, or {observer().continuation(folder.path)}"
-        are_own = all(module_of(item.spec.strategy.name) for item in (job, wanted))
-        fields = (".trainer", ".strategy.name") if are_own else (".trainer",)
+        both_have_own_algorithm = all(module_of(item.spec.strategy.name) for item in (job, wanted))
+        fields = (".trainer", ".strategy.name") if both_have_own_algorithm else (".trainer",)
         problems = [Problem(item.path, edited) if item.path.endswith(fields) else item for item in problems]
     if problems:
         raise ManifestError(problems)
     if status.phase is not Phase.FAILED:
         check_resumable(folder.path, job)
+
+
+def _changes_packing(wanted: FederatedJob, job: FederatedJob) -> bool:
+    """Return whether the manifest states another ``clientsPerPod`` than the stored job runs with."""
+    stored = packing_of(job.spec)
+    for name, stated in packing_of(wanted.spec).items():
+        so_far = stored.get(name) or 1
+        if stated and stated != so_far:
+            return True
+    return False
 
 
 def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
@@ -116,7 +132,7 @@ def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
         return job
     if wanted.spec.rounds != job.spec.rounds:
         observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {wanted.spec.rounds}")
-    if packing_of(wanted.spec) != packing_of(job.spec):  # these entries are about the former processes
+    if packing_of(wanted.spec) != packing_of(job.spec):  # `overdue` and `replaced` refer to the former processes
         clients = job.status.clients.model_copy(update={"overdue": (), "replaced": ()})
         job = job.model_copy(update={"status": job.status.model_copy(update={"clients": clients})})
     metadata = job.metadata.model_copy(update={"generation": job.metadata.generation + 1})

@@ -19,7 +19,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._runtime.forkserver import ForkServer
 
 WAKE_SECONDS: Final = 0.2
-"""Longest single wait. Some systems deliver an interrupt only between two."""
+"""Longest single wait. On some systems Ctrl-C does not end a wait, but takes effect after it."""
 
 
 class Runner:
@@ -33,7 +33,7 @@ class Runner:
     def __init__(self, work: "Callable[[Runner], FederatedJob]", forks: ForkServer | None = None) -> None:
         self.forks = forks or ForkServer(os.environ)
         self.folder: RunFolder | None = None
-        """Known once the job is in it."""
+        """The run's folder; ``None`` until the job is stored there."""
         self._lock = threading.Lock()
         self._stoppers: list[Callable[[], object]] = []
         self._is_stopped = False
@@ -49,7 +49,7 @@ class Runner:
         except BaseException as error:  # noqa: BLE001 - `result` raises it
             self._outcome = error
         self._ended.set()
-        self._begun.set()
+        self._begun.set()  # releases `started` if the work has failed before it began
 
     def begin(self, folder: RunFolder) -> None:
         """Record that the job is in its folder."""
@@ -109,7 +109,7 @@ class Runner:
             while not self._begun.wait(WAKE_SECONDS):
                 pass
         if self.folder is None:
-            self.result()
+            self.result()  # raises the work's error
         assert self.folder is not None
         return self.folder
 

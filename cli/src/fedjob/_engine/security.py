@@ -36,6 +36,9 @@ class Security:
 def parse_address(value: str) -> tuple[str, int]:
     """Return the parts of HOST:PORT."""
     host, _, port = value.rpartition(":")
-    if host.strip("[]") in {"", ":"} or not port.isascii() or not port.isdigit() or int(port) > 65535:
+    host = host.strip("[]")
+    has_host = host not in {"", ":"}  # "::1" without a port leaves ":"
+    has_port = port.isascii() and port.isdigit() and int(port) <= 65535
+    if not has_host or not has_port:
         raise UsageError(f"{value!r} is not HOST:PORT, such as 127.0.0.1:9000 or [::1]:9000")
-    return host.strip("[]"), int(port)
+    return host, int(port)

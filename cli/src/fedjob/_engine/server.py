@@ -1,8 +1,11 @@
-"""Training sessions of clients that register themselves.
+"""Run ``fedjob server``: clients register themselves, and each request to train starts a *session*.
 
 Each session is a job with a folder of its own, and starts with the last one's model. Between sessions, an aggregator
 without a job accepts clients and requests. All aggregators inherit the same listening socket, so that the server's
 address is always open; on Windows each opens it again.
+
+Users talk only to the aggregator. This process sends it a *report* of its state, and the answer is an *instruction*,
+such as to start or stop a session. The *history* has a summary of each session so far.
 """
 
 import asyncio
@@ -102,24 +105,24 @@ class SessionServer:
         assert settings.listening is not None
         self._url = public_url(settings.listening, settings.environment)
         root, _, port = self._url.rpartition(":")
-        self._others = [f"{root}:{int(port) + index}" for index in range(1, template.spec.aggregator.replicas)]
+        self._other_urls = [f"{root}:{int(port) + index}" for index in range(1, template.spec.aggregator.replicas)]
         """URLs of the other aggregators, which only run during a session."""
-        self.urls = [self._url, *self._others]
+        self.urls = [self._url, *self._other_urls]
         self._history: list[SessionSummary] = []
         for number in count(1):
-            if not self._session(number).job_file.exists():
+            if not self._session_folder(number).job_file.exists():
                 break
-            self._history.append(session_summary(number, self._session(number).load(), self._last_metric()))
+            self._history.append(session_summary(number, self._session_folder(number).load(), self._last_metric()))
         self._state = SessionState.IDLE
         self._message = ""
-        self._refused: str | None = None
+        self._refusal: str | None = None
         """Reason why the last request was refused, until it is reported."""
-        self._finished: str | None = None
+        self._closing_line: str | None = None
         """Line about the last session. It is printed once the next one can be requested."""
-        self._is_waiting = False
-        self._predictor: str | None = None
+        self._lacks_quorum = False
+        self._predictor_url: str | None = None
         """URL of a program that predicts with the last model."""
-        self._programs = ExitStack()
+        self._predictor_process = ExitStack()
         self._changed = asyncio.Event()
         self._stopped = asyncio.Event()
 
@@ -128,18 +131,19 @@ class SessionServer:
         command = f"SERVER_URL={','.join(self.urls)} fedjob-client --port 8001{algorithm_option(self._template)}"
         return [f"clients: {command}", *algorithm_hints(self._template)]
 
-    def _session(self, number: int) -> RunFolder:
+    def _session_folder(self, number: int) -> RunFolder:
         return RunFolder(self._folder.path / f"session-{number}")
 
     def _last_metric(self) -> float | None:
+        """Return the objective's metric at the end of the newest session that has one."""
         return next((summary.after for summary in reversed(self._history) if summary.after is not None), None)
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        with self._programs:
+        with self._predictor_process:
             if self._history and self._history[-1].ended is None:
                 inform(f"resuming session {len(self._history)}")
-                note_lost_certificate(self._template, self._session(len(self._history)))
+                note_lost_certificate(self._template, self._session_folder(len(self._history)))
                 await asyncio.gather(self._train(), self._load_model(self._history[:-1]))
             while True:
                 await self._wait_for_request()
@@ -147,7 +151,7 @@ class SessionServer:
 
     async def _wait_for_request(self) -> None:
         """Serve without a job until a session was requested, and create its job."""
-        folder = self._session(len(self._history)) if self._history else self._folder
+        folder = self._session_folder(len(self._history)) if self._history else self._folder
         if self._history:
             folder.prepare().release()  # a copy of the folder may lack its logs
         pods = LocalPods(replace(self._settings, folder=folder.path.resolve()), clock=utc_now)
@@ -158,7 +162,7 @@ class SessionServer:
                 background(self._request_first(), "first request"),
             ):
                 done, _ = await asyncio.wait([keeping, accepting], return_when=asyncio.FIRST_COMPLETED)
-                await asyncio.gather(*done)
+                await asyncio.gather(*done)  # raises the error of a task that has failed
         finally:
             await pods.close()
 
@@ -179,13 +183,14 @@ class SessionServer:
 
         Before that, load the last model, so that an idle server can predict.
         """
+        # On Unix the inherited socket makes the report wait. On Windows it fails until the aggregator listens.
         while await self._report() is None and not IS_UNIX:  # noqa: ASYNC110 - another process opens the address
             await asyncio.sleep(RETRY_SECONDS)
         await self._load_model(self._history)
         self._state = SessionState.IDLE
-        if self._finished is not None:
+        if self._closing_line is not None:
             await self._report()
-            inform(self._finished)
+            inform(self._closing_line)
         while True:
             instruction = await self._report(wait=WAIT_SECONDS)
             if instruction is None:
@@ -194,28 +199,30 @@ class SessionServer:
             if instruction.request is None:
                 continue
             try:
-                self._create(instruction.request, clients=instruction.clients)
+                self._create_session(instruction.request, clients=instruction.clients)
             except ValidationError as error:
-                self._refused = error.errors()[0]["msg"]
+                self._refusal = error.errors()[0]["msg"]
             except FedjobError as error:
-                self._refused = error.message
+                self._refusal = error.message
             else:
                 self._state = SessionState.CLIENTS_TRAINING
                 self._message = "the session is starting"
                 await self._report()
                 return
-            warn(f"cannot start session {len(self._history) + 1}: {self._refused}")
+            warn(f"cannot start session {len(self._history) + 1}: {self._refusal}")
 
-    def _create(self, wanted: TrainingRequest, *, clients: int) -> None:
+    def _create_session(self, wanted: TrainingRequest, *, clients: int) -> None:
         number = len(self._history) + 1
         last = self._last_model(self._history)
-        model = None if last is None else last[1]
-        check_budget(self._template, (self._session(past.number).load() for past in self._history))
+        model: Path | None = None
+        if last is not None and not wanted.new_model:
+            _, model = last
+        check_budget(self._template, (self._session_folder(past.number).load() for past in self._history))
         places = max(clients, num_clients(self._template.spec))
-        job = session_job(self._template, wanted, places=places, model=None if wanted.new_model else model)
+        job = session_job(self._template, wanted, places=places, model=model)
         if problems := [*spec_problems(job.spec), *training_problems(job.spec)]:
             raise ManifestError(problems)
-        folder = self._session(number)
+        folder = self._session_folder(number)
         with folder.prepare(), file_errors(folder.job_file):
             job = created(job, folder, Path(self._settings.trainer_path))
         summary = session_summary(number, job, self._last_metric())
@@ -228,7 +235,7 @@ class SessionServer:
     def _last_model(self, sessions: list[SessionSummary]) -> tuple[FederatedJob, Path] | None:
         """Return the newest of these sessions with a model, and the checkpoint that it ended with."""
         for summary in reversed(sessions):
-            folder = self._session(summary.number)
+            folder = self._session_folder(summary.number)
             job = folder.load()
             if job.status.model is not None and job.status.model.path is not None:
                 return job, (folder.path / leader_folder(job) / job.status.model.path).resolve()
@@ -246,18 +253,18 @@ class SessionServer:
             with ExitStack() as starting:
                 program = start_predictor(config, log=self._folder.path / "logs" / "server.log", folder=Path(home))
                 starting.enter_context(closing(program))
-                self._predictor = await asyncio.to_thread(program.url)
-                await self._report()  # before the previous program ends
-                await asyncio.to_thread(self._programs.close)
-                self._programs.push(starting.pop_all())
+                self._predictor_url = await asyncio.to_thread(program.url)
+                await self._report()  # the aggregator must know the new URL before the previous program ends
+                await asyncio.to_thread(self._predictor_process.close)
+                self._predictor_process.push(starting.pop_all())
         except (FedjobError, OSError) as error:
             warn(f"/predict of this server is not available: {error}")
 
     async def _train(self) -> None:
         """Run the newest session to its end, and report its progress to its aggregator."""
         number = len(self._history)
-        folder = self._session(number)
-        before = self._history[-1].before
+        folder = self._session_folder(number)
+        metric_before = self._history[-1].before
         self._state = SessionState.CLIENTS_TRAINING
         self._stopped.clear()
         try:
@@ -266,21 +273,21 @@ class SessionServer:
                 folder.page_file.write_text(f"{self._url}{routes.TRAINING_PATH}/", encoding="ascii")
 
                 def on_change(job: FederatedJob, earlier: FederatedJobStatus) -> None:
-                    self._note(session_summary(number, job, before), job.status)
+                    self._record_progress(session_summary(number, job, metric_before), job.status)
                     show(job, earlier)
 
                 settings = replace(self._settings, folder=folder.path.resolve())
                 async with background(self._report_changes(), "reports"):
                     job = await execute(settings, on_change, stopped=self._stopped)
-            self._note(session_summary(number, job, before), job.status)
+            self._record_progress(session_summary(number, job, metric_before), job.status)
         except FedjobError as error:
             self._message = str(error)
-        self._finished = f"session {number} has finished: {self._message}"
+        self._closing_line = f"session {number} has finished: {self._message}"
 
-    def _note(self, summary: SessionSummary, status: FederatedJobStatus) -> None:
+    def _record_progress(self, summary: SessionSummary, status: FederatedJobStatus) -> None:
         self._history[-1] = summary
         self._message = f"session {summary.number}: {status.phase}: {status.message or ''}"
-        self._is_waiting = status.reason in NO_QUORUM
+        self._lacks_quorum = status.reason in NO_QUORUM
         self._changed.set()
 
     async def _report_changes(self) -> NoReturn:
@@ -299,14 +306,14 @@ class SessionServer:
             state=self._state,
             session=len(self._history),
             message=self._message[:1024],
-            refused=None if self._refused is None else self._refused[:1024],
-            is_waiting=self._is_waiting,
-            predictor=self._predictor,
+            refused=None if self._refusal is None else self._refusal[:1024],
+            is_waiting=self._lacks_quorum,
+            predictor=self._predictor_url,
             history=tuple(self._history[-MAX_HISTORY:]),
         )
         instruction = await send_report(self.urls[index], index, self._settings.job_key, report, wait=wait)
         if instruction is not None:
-            self._refused = None
+            self._refusal = None
         return instruction
 
 
@@ -315,9 +322,9 @@ def _member_variables(template: FederatedJob) -> dict[str, str]:
     groups = external_groups(with_layout(template))
     if groups is None or not external_of(template).members:
         return {}
-    tokens = Path(os.environ.get(MEMBER_TOKENS_VARIABLE, "")).resolve()
-    listed = as_variables(EXTERNAL_GROUPS_VARIABLE, groups.model_dump_json(by_alias=True))
-    return listed | {members_variable(0): str(tokens)}
+    tokens_folder = Path(os.environ.get(MEMBER_TOKENS_VARIABLE, "")).resolve()
+    variables = as_variables(EXTERNAL_GROUPS_VARIABLE, groups.model_dump_json(by_alias=True))
+    return variables | {members_variable(0): str(tokens_folder)}  # a server has only the group 0
 
 
 @contextmanager
@@ -337,15 +344,15 @@ def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionSe
         folder.prepare(lambda: check_sessions(template, folder)),
         open_address(options.host, options.port, option="--port", environment=environment) as listening,
     ):
-        least = 0 if options.places else min_clients(template.spec)
-        places = num_clients(template.spec)
+        needed_clients = 0 if options.places else min_clients(template.spec)
+        places = num_clients(template.spec)  # the least number of client indices in a session
         settings = LocalSettings(
             folder=folder.path.resolve(),
             trainer_path=str(home),
             forks=forks,
             environment=environment | _member_variables(template),
             listening=listening,
-            sessions=("--sessions", f"--session-clients={least}", f"--session-places={places}"),
+            sessions=("--sessions", f"--session-clients={needed_clients}", f"--session-places={places}"),
             members_folder=folder.path.resolve(),
         )
         yield SessionServer(template, folder, settings, options)

@@ -55,7 +55,7 @@ _DEFAULT: Final[dict[str, Any]] = {
     },
 }
 """The job without a manifest: handwritten digits, which need no files."""
-_OF_PODS: Final = ("replicas", "maxReplicas", "clientsPerPod", "image", "gpus", "volumeClaimTemplates", "template")
+_POD_FIELDS: Final = ("replicas", "maxReplicas", "clientsPerPod", "image", "gpus", "volumeClaimTemplates", "template")
 """Fields of a group that are about clients which a job starts itself."""
 
 
@@ -95,15 +95,16 @@ def session_template(options: ServerOptions) -> FederatedJob:
         message = "a server needs exactly one client group, which describes all registered clients"
         raise ManifestError([Problem("spec.clientGroups", message)])
     if options.file:
-        manifest = with_traits(manifest, Code(home := home_of(options.file)), home)
+        home = home_of(options.file)
+        manifest = with_traits(manifest, Code(home), home)  # imports a user's algorithm to learn what it needs
     try:
         job = _served(manifest, options)
     except ValidationError as error:
         raise ManifestError([Problem("fedjob server", error.errors()[0]["msg"])]) from error
-    # Each session limits the number of participants to its places.
+    # Each session limits the number of participants to its places, so the template is checked without that number.
     policy = job.spec.round_policy.model_copy(update={"clients_per_round": None, "over_select": 0})
-    sized = job.spec.model_copy(update={"round_policy": policy})
-    if problems := [*spec_problems(sized), *problems_here(job), *_unmet(manifest, job)]:
+    checked_spec = job.spec.model_copy(update={"round_policy": policy})
+    if problems := [*spec_problems(checked_spec), *problems_here(job), *_unmet_demands(manifest, job)]:
         raise ManifestError(problems)
     for note in _notes(manifest):
         inform(f"note: {note}")
@@ -115,16 +116,18 @@ def _served(manifest: FederatedJob, options: ServerOptions) -> FederatedJob:
     document = dump(manifest)
     spec = document["spec"]
     sizes = session_sizes(manifest.spec, places=options.places, min_clients=options.min_clients)
-    group = {name: value for name, value in spec["clientGroups"][0].items() if name not in _OF_PODS}
+    group = {name: value for name, value in spec["clientGroups"][0].items() if name not in _POD_FIELDS}
     spec["clientGroups"] = [_with_places(group, sizes.places)]
-    spec["roundPolicy"] |= _given({"minReports": sizes.min_reports, "clientsPerRound": options.clients_per_round})
-    spec["aggregator"] |= _given({"replicas": options.replicas})
-    spec |= _given(
+    spec["roundPolicy"] |= _without_none(
+        {"minReports": sizes.min_reports, "clientsPerRound": options.clients_per_round}
+    )
+    spec["aggregator"] |= _without_none({"replicas": options.replicas})
+    spec |= _without_none(
         {
             "minClients": sizes.min_clients,
             "rounds": options.rounds,
             "joinWaitSeconds": options.join_wait_seconds,
-            "lateJoiners": options.late_joiners and options.late_joiners.capitalize(),
+            "lateJoiners": options.late_joiners.capitalize() if options.late_joiners else None,
         }
     )
     return FederatedJob.from_document(document)
@@ -139,7 +142,7 @@ def external_of(job: FederatedJob) -> External:
     return job.spec.client_groups[0].external or External()
 
 
-def _unmet(manifest: FederatedJob, served: FederatedJob) -> Iterator[Problem]:
+def _unmet_demands(manifest: FederatedJob, served: FederatedJob) -> Iterator[Problem]:
     """Yield the demands of a manifest that the sessions would not meet."""
     external = external_of(manifest)
     reports = manifest.spec.round_policy.min_reports or 0
@@ -156,7 +159,7 @@ def _notes(manifest: FederatedJob) -> list[Problem]:
     group = dump(manifest.spec.client_groups[0])
     notes = {note.path: "is ignored by `fedjob server`" for note in local_notes(manifest)}
     hint = "is ignored by `fedjob server`, which starts no clients; it waits for external.minClients, or --min-clients"
-    notes |= {f"spec.clientGroups[0].{name}": hint for name in _OF_PODS if group.get(name)}
+    notes |= {f"spec.clientGroups[0].{name}": hint for name in _POD_FIELDS if group.get(name)}
     return [*(Problem(path, message) for path, message in notes.items()), *flower_notes(manifest)]
 
 
@@ -176,24 +179,26 @@ def session_job(template: FederatedJob, request: TrainingRequest, *, places: int
     spec = document["spec"]
     spec["rounds"] = request.rounds or spec["rounds"]
     training = {"learningRate": request.learning_rate, "epochs": request.epochs, "batchSize": request.batch_size}
-    spec["training"] = {**spec.get("training", {}), **_given(training)}
-    wanted = None if request.num_train_samples is None else request.num_train_samples * places
-    if samples := _given({"maxTrainSamples": wanted, "maxTestSamples": request.num_validation_samples}):
+    spec["training"] = {**spec.get("training", {}), **_without_none(training)}
+    # The request counts the training examples of one client, and the manifest those of all.
+    train_samples = None if request.num_train_samples is None else request.num_train_samples * places
+    if samples := _without_none({"maxTrainSamples": train_samples, "maxTestSamples": request.num_validation_samples}):
         spec["data"] = {**spec.get("data", {"name": "own"}), **samples}
     spec["clientGroups"] = [_with_places(spec["clientGroups"][0], places)]
     if model is not None:
         spec["model"]["initFrom"] = {"file": str(model)}
+    # A round cannot select more clients than there are places, nor wait for more than it has selected.
     policy = spec["roundPolicy"]
     if isinstance(policy.get("clientsPerRound"), int):
         policy["clientsPerRound"] = min(policy["clientsPerRound"], places)
-    plain = FederatedJob.from_document(document).spec
-    chosen = clients_per_round(plain)
-    policy["overSelect"] = min(over_select(plain), places - chosen)
-    policy["minReports"] = min(plain.round_policy.min_reports or chosen, chosen)
+    parsed_spec = FederatedJob.from_document(document).spec
+    chosen = clients_per_round(parsed_spec)
+    policy["overSelect"] = min(over_select(parsed_spec), places - chosen)
+    policy["minReports"] = min(parsed_spec.round_policy.min_reports or chosen, chosen)
     return FederatedJob.from_document(document)
 
 
-def _given(fields: dict[str, Any]) -> dict[str, Any]:
+def _without_none(fields: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
@@ -235,13 +240,16 @@ def check_sessions(template: FederatedJob, folder: RunFolder) -> None:
         FedjobError: If one cannot be read, or the last one cannot be continued.
     """
     sessions = (RunFolder(folder.path / f"session-{number}") for number in count(1))
-    jobs = [(session, session.load()) for session in takewhile(lambda each: each.job_file.exists(), sessions)]
-    for session, job in jobs[-1:]:
-        _check_model(template, session)
-        if job.status.phase not in TERMINAL:
-            _check_protection(template, job, session)
-        if job.status.phase is not Phase.FAILED:
-            check_resumable(session.path, job)
+    existing = takewhile(lambda session: session.job_file.exists(), sessions)
+    jobs = [(session, session.load()) for session in existing]  # all have to be readable
+    if not jobs:
+        return
+    last_session, job = jobs[-1]
+    _check_model(template, last_session)
+    if job.status.phase not in TERMINAL:
+        _check_protection(template, job, last_session)
+    if job.status.phase is not Phase.FAILED:
+        check_resumable(last_session.path, job)
 
 
 def check_budget(template: FederatedJob, earlier: Iterable[FederatedJob]) -> None:
@@ -258,7 +266,9 @@ def check_budget(template: FederatedJob, earlier: Iterable[FederatedJob]) -> Non
 def _check_protection(template: FederatedJob, job: FederatedJob, folder: RunFolder) -> None:
     """Refuse to resume a session with other members or another privacy than the manifest has."""
     members = external_of(job).members
-    if (members and members != external_of(template).members) or template.spec.privacy not in (None, job.spec.privacy):
+    has_other_members = bool(members) and members != external_of(template).members
+    has_other_privacy = template.spec.privacy is not None and template.spec.privacy != job.spec.privacy
+    if has_other_members or has_other_privacy:
         problem = f"{folder.path} is unfinished, and differs from the manifest in external.members or privacy"
         raise UsageError(f"{problem}; finish or stop it with its own manifest, or use another --dir")
 

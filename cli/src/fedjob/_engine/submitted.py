@@ -34,7 +34,7 @@ class Ticket(Answer):
 
     folder: Path
     continuation: str
-    """The words with which its submitter resumes the run after stopping it."""
+    """The command or Python call with which its submitter resumes the run after stopping it."""
     problem: str = ""
     """Why `serve` could not run it. The next `serve` tries again."""
 
@@ -57,12 +57,14 @@ def hand_over(job: FederatedJob, plan: Plan, continuation: Callable[[Path], str]
     """Create the run of a federation's job, and wait until `serve` has taken it."""
     job, plan = checked(job, plan)
     assert plan.link is not None
-    if not (federation := plan.link.folder).is_served():
+    federation = plan.link.folder
+    if not federation.is_served():
         raise UsageError(f"the hub of {federation.name} runs without `fedjob federation serve`; use `fedjob run`")
     run = create_run(job, plan)
     file = federation.ticket_file(run.load().metadata.uid)
     Ticket(folder=run.path.resolve(), continuation=continuation(run.path)).save(file)
     deadline = time.monotonic() + START_SECONDS
+    # A run has its page file once it has started, and loses its ticket once it has ended.
     while not run.page_file.exists() and (ticket := _read(file)):
         if ticket.problem:
             file.unlink(missing_ok=True)
@@ -90,7 +92,7 @@ class _TicketObserver(Observer):
 
     @override
     def inform(self, text: str) -> None:
-        if not text.startswith("note: "):  # about defaults that a stored job spells out
+        if not text.startswith("note: "):  # a stored job has all defaults written out, which would cause false notes
             self._outer.inform(text)
 
     @override
@@ -108,7 +110,7 @@ class SubmittedJobs:
     def __init__(self, federation: FederationFolder) -> None:
         self._federation = federation
         self._is_closing = False
-        self._runners: dict[Path, Runner | None] = {}
+        self._runners: dict[Path, Runner | None] = {}  # by ticket file; None if that cannot be read
 
     def start_new(self) -> None:
         """Start the jobs that this process has not seen."""
@@ -148,15 +150,18 @@ class SubmittedJobs:
             with suppress(FedjobError):
                 ticket.model_copy(update={"problem": str(error) or repr(error)}).save(file)
             raise
-        if (known := job.status.federation) and known.analysis and known.is_published is None:
-            warn(f"{known.message}; the next start of `serve` does that too")
+        # If the hub knows the job but not yet its end, the ticket stays, so that the next start tells it.
+        at_hub = job.status.federation
+        if at_hub and at_hub.analysis and at_hub.is_published is None:
+            warn(f"{at_hub.message}; the next start of `serve` does that too")
         else:
             file.unlink(missing_ok=True)
         inform(f"{ticket.folder}: {job.status.phase}: {job.status.message}")
         return job
 
     def _run(self, run: RunFolder, uid: str, runner: Runner) -> FederatedJob:
-        if not run.job_file.exists() or (job := run.load()).metadata.uid != uid:
+        job = run.load() if run.job_file.exists() else None
+        if job is None or job.metadata.uid != uid:
             raise JobStoppedError("the submitted run is gone; if you have moved it, use `fedjob run --resume`")
         if run.is_running():
             raise JobStoppedError("another process has taken over the submitted run")

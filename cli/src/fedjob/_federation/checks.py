@@ -39,14 +39,14 @@ class CatalogueComparison:
         job: The job, with its sites listed as members.
         config: The settings that the first site would get.
         offers: The offers of the job's sites that have joined.
-        columns: Their columns in the job's data set, by key and then by site.
+        columns: Their columns in the job's data set, by normalised name and then by site.
         awaited: The job's sites that have yet to join.
     """
 
     def __init__(self, job: FederatedJob, offers: Offers) -> None:
         group_index = job.spec.client_groups.index(federation_group(job.spec))
         self._field = f"spec.clientGroups[{group_index}].external"
-        sites = list(sites_of(job.spec) or offers)
+        sites = list(sites_of(job.spec) or offers)  # a job that lists no members has all sites
         if problem := _unknown_sites(federation_of(job.spec), sites, offers):
             raise ManifestError([Problem(self._field, problem)])
         document = dump(job)
@@ -59,7 +59,7 @@ class CatalogueComparison:
         self.columns = offered_columns(self.offers, self.config.data.name)
         self.awaited = [site for site in sites if site not in joined]
         self._left_out = [site for site in joined if site not in sites]
-        self._drafting = drafting_of(self.job.spec)
+        self._drafting = drafting_of(self.job.spec)  # the checks that the job's workload adds
 
     def classes_to_send(self, code: Code, *, is_wanted: bool | None = None) -> list[str]:
         """Return the classes in the user's code that the sites run; by default none if all sites have them."""
@@ -105,7 +105,8 @@ class CatalogueComparison:
         else:
             expected_refusals += self._roster_refusals()
         refusing_sites = {site for site, _ in expected_refusals}
-        if len(sites_of(spec)) - len(refusing_sites) < min_sites(spec):
+        willing_sites = len(sites_of(spec)) - len(refusing_sites)
+        if willing_sites < min_sites(spec):
             errors = [*expected_refusals, *errors]
         self._raise_for(errors)
         if problems := self._drafting.catalogue_problems(self.config, self.columns):
@@ -121,7 +122,8 @@ class CatalogueComparison:
 
     def _refusals(self, sent: Sequence[str]) -> Findings:
         spec = self.job.spec
-        can_hide = len(sites_of(spec)) + len(self._left_out) >= MIN_PARTIES
+        federation_size = len(sites_of(spec)) + len(self._left_out)
+        can_hide = federation_size >= MIN_PARTIES  # with fewer sites, secure aggregation hides nothing
         for site, offer in self.offers.items():
             for refusal in refusals(self.config, offer, sent, can_hide=can_hide):
                 yield site, refusal
@@ -148,6 +150,7 @@ class CatalogueComparison:
                 yield site, f"the data {name!r} are unavailable; ask the site to restore or repair its file"
 
     def _roster_refusals(self) -> Findings:
+        """Yield the sites that refuse secure aggregation while the job leaves out others of the federation."""
         if not is_secure(self.job.spec):
             return
         for site, offer in self.offers.items():
@@ -170,7 +173,10 @@ def _unknown_sites(federation: str | None, sites: Sequence[str], offers: Offers)
 
 
 def check_offers(job: FederatedJob, offers: Offers, code: Code, *, sends_code: bool | None = None) -> bool:
-    """Check a job whose algorithm's traits are filled in, report warnings, and return whether its sites get code."""
+    """Check a job, report warnings, and return whether its sites get code.
+
+    For a user's algorithm, ``spec.strategy.traits`` has to be filled in already.
+    """
     if problems := list(builtin_problems(job.spec)):
         raise ManifestError(problems)
     comparison = CatalogueComparison(job, offers)

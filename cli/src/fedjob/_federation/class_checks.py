@@ -35,7 +35,7 @@ def class_warnings(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Fin
 
 def _declared_keys(classes: object) -> set[str]:
     """Return the keys of ``data.parameters.classes``, which is a count or a list."""
-    if type(classes) is int:
+    if type(classes) is int:  # not isinstance, which would accept a bool
         return {value_key(number) for number in range(classes)}
     if isinstance(classes, list):
         return {value_key(name) for name in classes}
@@ -66,5 +66,6 @@ def _unshared_classes(data_sets: Mapping[str, OfferedDataSet]) -> Findings:
 
 
 def _offered_examples(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> dict[str, OfferedDataSet]:
+    """Return the job's data set at each site that offers it as images or texts."""
     data_sets = {site: offer.data.get(config.data.name) for site, offer in offers.items()}
     return {site: data for site, data in data_sets.items() if data and data.format in (IMAGES, TEXTS)}

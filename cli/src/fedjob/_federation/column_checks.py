@@ -33,7 +33,10 @@ class _ValueMismatch(NamedTuple):
 
 
 def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer], drafting: Drafting) -> Findings:
-    """Yield the differences that would make a job fail, or its result wrong. ``drafting`` is that of its workload."""
+    """Yield the differences that would make a job fail, or its result wrong.
+
+    ``drafting`` speaks for the job's workload, such as a study: it says which columns have to agree between the sites.
+    """
     columns = offered_columns(offers, config.data.name)
     used = used_columns(config, columns)
     categorical = listed_keys(config, "categorical")
@@ -119,13 +122,15 @@ def _kinds_by_site(column: ColumnBySite) -> dict[str, Kind]:
         elif offered.kind is None or offered.kind is Kind.EMPTY:
             continue
         elif categories & spellings(offered.categories).keys():
-            kinds[site] = Kind.CATEGORY  # yes and no are numbers at a site that has no third answer
+            # A site with only yes and no reads them as numbers, but another site that also has "unknown" as words.
+            kinds[site] = Kind.CATEGORY
         else:
             kinds[site] = offered.kind
     return kinds
 
 
 def _value_mismatches(column: ColumnBySite) -> Iterator[_ValueMismatch]:
+    """Yield the sites with other values than usual. A different number of values is normal, and is not reported."""
     listed = {site: frozenset(spellings(offered.categories)) for site, offered in column.items()}
     keys_by_site = {site: keys for site, keys in listed.items() if len(keys) > 1}
     if not keys_by_site:
@@ -141,6 +146,7 @@ def _value_mismatches(column: ColumnBySite) -> Iterator[_ValueMismatch]:
         has_other_words = has_words(column[site]) and keys.isdisjoint(usual)
         is_outvoted = len(usual_sites) > 1
         is_abbreviated = all(_matches_by_prefix(key, usual) for key in keys)
+        # Between just two sites, other words may be real, such as the names of their wards.
         yield _ValueMismatch(site, description, is_other_coding=has_other_words and (is_outvoted or is_abbreviated))
 
 
@@ -159,7 +165,9 @@ def _undeclared_values(config: ClientConfig, key: str, column: ColumnBySite) -> 
     """Yield the sites with values that ``privacy.columns`` or ``classes`` lacks."""
     classes = config.data.parameters.get("classes")
     categories = declared_categories(config)
-    if key in listed_keys(config, "label") and isinstance(classes, list) and not config.data.parameters.get("positive"):
+    is_label = key in listed_keys(config, "label")
+    is_made_binary = bool(config.data.parameters.get("positive"))  # then any other value counts as negative
+    if is_label and isinstance(classes, list) and not is_made_binary:
         field = "data.parameters.classes"
         declared = spellings(map(str, classes))
     elif key in categories:
@@ -168,7 +176,7 @@ def _undeclared_values(config: ClientConfig, key: str, column: ColumnBySite) -> 
     else:
         return
     for site, offered in column.items():
-        names = spellings(offered.categories)
+        names = spellings(offered.categories)  # the site's spelling of each value, by its key
         if not declared:  # the column is declared as numeric, so only words are wrong
             names = {value: name for value, name in names.items() if not is_number(value)}
         unknown = [value for value in names if key_among(value, declared) not in declared]

@@ -21,7 +21,7 @@ from fedjob_protocol._runtime.system import retry_while_busy
 PARENT: Final = "federations"
 PARENT_VARIABLE: Final = "FEDJOB_FEDERATIONS"
 NO_HUB: Final = "HubUnavailable"
-"""Reason of an error that passes once the hub runs."""
+"""Reason of the error that the hub is not running. Callers may wait, and try again."""
 LOOK_SECONDS: Final = 0.1
 _LABEL: Final = TypeAdapter[str](Label)
 
@@ -57,8 +57,10 @@ class FederationFolder:
         try:
             with FileLock(self.lock_file, timeout=LOOK_SECONDS):
                 return False
-        except OSError as error:
-            return isinstance(error, Timeout)
+        except Timeout:  # another process holds the lock
+            return True
+        except OSError:
+            return False
 
     def access(self) -> HubAccess:
         """Return address and token of the hub's latest start; raise `FedjobError` if there was none."""
@@ -107,7 +109,10 @@ def find_folder(name: str, near: Path | None = None) -> FederationFolder:
 
 
 def _is_trusted_folder(path: Path) -> bool:
-    """Return whether a folder is the user's, or named by them. A stranger's hub, say in /tmp, would get their code."""
+    """Return whether a folder belongs to the user, or the user has named it in the environment.
+
+    The search goes upwards. It could otherwise find a stranger's hub, say in /tmp, and send the user's code to it.
+    """
     try:
         if not path.is_dir():
             return False

@@ -28,9 +28,9 @@ from fedjob_protocol._federation.site_api import Invitation
 
 ANSWER_SECONDS: Final = 30.0
 LAUNCH_SECONDS: Final = 4.0
-"""Time for a `serve` that was started together with this command to take its folder."""
+"""Time to wait for ``fedjob federation serve`` to lock its folder, since a script may have just started it."""
 START_SECONDS: Final = 60.0
-"""Time for the hub of a running `serve` to answer."""
+"""Time to wait for the hub to answer, once that folder is locked."""
 OFFER_SECONDS: Final = 10.0
 """Time for a site that has just joined to send its offer."""
 POLL_SECONDS: Final = 0.1
@@ -38,7 +38,7 @@ _Answer = TypeVar("_Answer", bound=BaseModel)
 
 
 class Transport(Protocol):
-    """The way to a hub, and to its list of sites. Methods raise `FedjobError`."""
+    """The way to a hub, and to its list of sites, which a cluster calls members. Methods raise `FedjobError`."""
 
     def request(self, method: str, path: str, body: bytes | None, /) -> bytes:
         """Return the body of a successful answer."""
@@ -73,7 +73,7 @@ class LocalHub:
         return response.data
 
     def add_members(self, _names: Sequence[str], /) -> None:
-        """Do nothing: an invitation lists its site."""
+        """Do nothing, since a hub on this machine adds a site to its list when it issues the invitation."""
 
     def remove_members(self, names: Sequence[str], /) -> None:
         """Lock some sites out."""
@@ -100,7 +100,7 @@ class Hub:
         """Return the sites that a job has by default, each with its offer once it has joined."""
         deadline = time.monotonic() + OFFER_SECONDS
         while True:
-            joined = {site.name for site in self.view().sites if site.key}
+            joined = {site.name for site in self.view().sites if site.key}  # a site registers its key when it joins
             offers = self.catalogue().sites
             all_have_offered = all(offers[site] for site in joined & offers.keys())
             if all_have_offered or time.monotonic() > deadline:
@@ -122,7 +122,7 @@ class Hub:
         return self.view()
 
     def rotate(self) -> FederationView:
-        """Replace the hub's key and authority; the old key signs the new one."""
+        """Replace the hub's key and certificate authority; the old key signs the new one."""
         return self._ask(FederationView, "POST", routes.AUTHORITY_PATH)
 
     def _ask(self, kind: type[_Answer], method: str, path: str) -> _Answer:

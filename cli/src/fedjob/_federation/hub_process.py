@@ -68,36 +68,31 @@ class HubProcess:
         self._program: Program | None = None
         self._failures = 0
         self._started = 0.0
-        self._log_read = folder.log_file.stat().st_size if folder.log_file.exists() else 0
+        self._log_position = folder.log_file.stat().st_size if folder.log_file.exists() else 0
 
     def start(self) -> None:
         """Wait until the hub listens; raise `FedjobError` with the last line of its log."""
         folder = self.folder
         self._started = time.monotonic()
         arguments = ["hub", f"--dir={folder.path}", f"--name={folder.name}", *self.options.flags()]
-        # Variables for a server or a pod would change the hub behind the remembered options.
+        # Variables such as FEDJOB_PORT, meant for another program, would change the hub without being remembered.
         foreign = {name for name in os.environ if name.startswith("FEDJOB_") and name != "FEDJOB_LOG_LEVEL"}
         environment = {name: value for name, value in os.environ.items() if name not in foreign}
         self._rotate_log()
         with file_errors(folder.log_file):
             self._program = Program("fedjob_aggregator", *arguments, environment=environment, log=folder.log_file)
         try:
-            self._program.url()
+            self._program.url()  # waits until the hub has announced its address
         except ProgramError:
-            kind = UsageError if self._program.process.returncode == EXIT_USAGE else ProgramError
+            error_type = UsageError if self._program.process.returncode == EXIT_USAGE else ProgramError
             self.close()
             cause = last_line(folder.log_file).removeprefix("fedjob-aggregator: ")
-            raise kind(f"the hub did not start: {cause}") from None
+            raise error_type(f"the hub did not start: {cause}") from None
 
     def keep_running(self) -> None:
         """Pass on the hub's warnings. Start it again if it has ended, with growing pauses while it keeps failing."""
-        with suppress(OSError), self.folder.log_file.open("rb") as log:
-            size = log.seek(0, os.SEEK_END)
-            log.seek(min(self._log_read, size))
-            for line in _WARNING.findall(log.read()):
-                warn(f"warning: {line.decode(errors='replace')}")
-            self._log_read = log.tell()
-        if IS_UNIX:  # on Windows, a running hub would go on at its former position
+        self._relay_warnings()
+        if IS_UNIX:  # on Windows, a running hub would go on writing at its former position in the emptied file
             self._rotate_log()
         age = time.monotonic() - self._started
         if self._program is not None:
@@ -106,7 +101,7 @@ class HubProcess:
             self.close()
             self._failures = 0 if age > STEADY_SECONDS else self._failures + 1
             warn(f"warning: the hub ended with exit code {code}, and is started again; see {self.folder.log_file}")
-        if age >= backoff_seconds(self._failures, 0.5, STEADY_SECONDS):
+        if age >= backoff_seconds(self._failures, first=0.5, most=STEADY_SECONDS):
             try:
                 self.start()
                 inform("the hub runs again")
@@ -114,14 +109,23 @@ class HubProcess:
                 self._failures += 1
                 warn(f"warning: {error.message}")
 
+    def _relay_warnings(self) -> None:
+        """Show the warnings and errors that the hub has logged since the last call."""
+        with suppress(OSError), self.folder.log_file.open("rb") as log:
+            size = log.seek(0, os.SEEK_END)
+            log.seek(min(self._log_position, size))
+            for line in _WARNING.findall(log.read()):
+                warn(f"warning: {line.decode(errors='replace')}")
+            self._log_position = log.tell()
+
     def _rotate_log(self) -> None:
         """Copy a large log aside and empty it in place, since the hub keeps it open."""
-        if self._log_read <= MAX_LOG_BYTES:
+        if self._log_position <= MAX_LOG_BYTES:
             return
         with suppress(OSError):
             shutil.copyfile(self.folder.log_file, self.folder.log_file.with_suffix(".log.1"))
             os.truncate(self.folder.log_file, 0)
-            self._log_read = 0
+            self._log_position = 0
 
     def close(self) -> None:
         """End the hub."""
@@ -132,10 +136,15 @@ class HubProcess:
 
 @contextmanager
 def served_hub(name: str, requested: HubOptions, *, forgets: bool = False) -> Iterator[HubProcess]:
-    """Create or resume a federation's folder, and run its hub. Options are remembered once they have worked."""
+    """Create or resume a federation's folder, and run its hub.
+
+    Options are remembered once they have worked. With ``forgets``, or a new URL, the earlier ones are dropped.
+    """
     folder = _chosen_folder(name, requested.url)
-    remembered = HubOptions() if forgets and requested.url else _remembered(folder)
-    if forgets or requested.url not in (None, remembered.url):
+    needs_no_file = forgets and bool(requested.url)  # this gets a user past a damaged file
+    remembered = HubOptions() if needs_no_file else _remembered(folder)
+    has_new_url = requested.url is not None and requested.url != remembered.url
+    if forgets or has_new_url:
         remembered = HubOptions(url=remembered.url)
     options = remembered.model_copy(update=requested.model_dump(exclude_none=True))
     if options.url is None:
@@ -146,7 +155,7 @@ def served_hub(name: str, requested: HubOptions, *, forgets: bool = False) -> It
         try:
             hub.start()
         except FedjobError:
-            if is_new:  # no site knows its keys
+            if is_new:  # no site knows its keys yet, so nothing is lost
                 shutil.rmtree(folder.path, ignore_errors=True)
             raise
         with file_errors(folder.options_file):
@@ -155,8 +164,12 @@ def served_hub(name: str, requested: HubOptions, *, forgets: bool = False) -> It
 
 
 def _chosen_folder(name: str, url: str | None) -> FederationFolder:
-    """Return the nearest folder of a federation. One further up with another address is another federation."""
-    here = FederationFolder(candidates(name)[0])
+    """Return the nearest existing folder of a federation, or else a new one here.
+
+    A folder further up counts as another federation if the user gives a different ``url`` than it has.
+    """
+    nearest, *_ = candidates(name)
+    here = FederationFolder(nearest)
     with suppress(UsageError):
         above = find_folder(name)
         if url is None or url == _remembered(above).url:

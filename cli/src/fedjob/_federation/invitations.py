@@ -25,6 +25,7 @@ from fedjob_protocol._federation.site_api import Invitation
 from fedjob_protocol._storage.durable import write_durably
 
 JOINED: Final = frozenset({SiteState.CONNECTED, SiteState.ABSENT})
+"""The states of a site that has registered its key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,8 +78,9 @@ def _side_effect(view: FederationView, site: str) -> str | None:
 
 
 def _waiting_without(view: FederationView, site: str) -> list[str]:
+    """Return the jobs that still wait for their sites' approval, and do not include this site."""
     waiting = (job for job in view.jobs if job.state is JobState.ACTIVE and not job.is_admitted)
-    return [job.name for job in waiting if all(member.name != site for member in job.sites)]
+    return [job.name for job in waiting if all(other.name != site for other in job.sites)]
 
 
 def _check_number(view: FederationView, sites: Sequence[str]) -> None:
@@ -97,9 +99,9 @@ def _check_folder(folder: Path) -> None:
         raise StorageError(message, exit_code=EXIT_USAGE) from error
 
 
-def _check_replaceable(file: Path, hub: str) -> None:
+def _check_replaceable(file: Path, hub_id: str) -> None:
     try:
-        is_ours = not file.exists() or Invitation.model_validate_json(file.read_bytes()).hub.id == hub
+        is_ours = not file.exists() or Invitation.model_validate_json(file.read_bytes()).hub.id == hub_id
     except (OSError, ValidationError):
         is_ours = False
     if not is_ours:

@@ -2,7 +2,8 @@
 
 No file can be read, so the model is chosen by the label's values that the sites list in the catalogue. Under secure
 aggregation no site tells its columns and classes while the job runs, so the draft *declares* them in the manifest. A
-*comparison* has the job so far beside the sites' offers.
+*comparison* has the job so far beside the sites' *offers*, their entries in the catalogue. Columns and values are
+matched by their *key*, which ignores differences of spelling. The *outcome* is the label, or a time and an event.
 """
 
 from collections.abc import Iterator
@@ -56,7 +57,7 @@ def draft_for_label(request: TablesRequest, source: CatalogueSource) -> Federati
     comparison = CatalogueComparison(job, source.offers)
     notes += ignore_partial_columns(document["spec"], comparison, named=listed_keys(comparison.config, *OUTCOME))
 
-    comparison = CatalogueComparison(check_document(document), source.offers)
+    comparison = CatalogueComparison(check_document(document), source.offers)  # anew, without the ignored columns
     comparison.check_columns()
     _check_label(comparison)
     notes += drafting_of(job.spec).catalogue_notes(document)
@@ -69,7 +70,7 @@ def draft_for_label(request: TablesRequest, source: CatalogueSource) -> Federati
 
 def _offered_label(request: TablesRequest, offers: Offers) -> ColumnBySite:
     """Return the label's column; raise `ManifestError` if the sites list only other columns."""
-    provisional_job = check_document(label_document(request, "logistic"))
+    provisional_job = check_document(label_document(request, "logistic"))  # only its columns matter
     comparison = CatalogueComparison(provisional_job, offers)
     key = name_key(request.parameters["label"])
     if key not in comparison.columns:
@@ -83,12 +84,14 @@ def _choose_model(label: ColumnBySite) -> ModelChoice:
         raise UsageError(f"the catalogue does not tell the kind of the label; name the model with {option('--model')}")
     values = all_values(label)
     most_sites_list_values = 2 * len(value_counts) >= len(label)
-    # Each site counts alone: 0 and 1 here with 1 and 2 there is a mismatch, not a measurement.
+    # Values are counted per site. 0 and 1 at one site with 1 and 2 at another are two classes that are coded
+    # differently, and not three values of a number.
     if most_sites_list_values and max(value_counts) <= 2 and len(values) >= 2:
         return FOR_TWO_CLASSES
     if is_textual(label):
         return FOR_MORE_CLASSES
-    if len(value_counts) == len(label) and len(values) == 1:
+    all_sites_list_values = len(value_counts) == len(label)
+    if all_sites_list_values and len(values) == 1:
         raise UsageError(f"the label has only one common value; name the model with {option('--model')}")
     return for_numbers()
 
@@ -96,9 +99,9 @@ def _choose_model(label: ColumnBySite) -> ModelChoice:
 def _check_label(comparison: CatalogueComparison) -> None:
     """Refuse a label or an event whose listed values show that the job would fail after its approval."""
     config = comparison.config
-    key = min(listed_keys(config, "label", "event"), default="")
+    key = min(listed_keys(config, "label", "event"), default="")  # a job has only one of the two
     column = comparison.columns.get(key, {})
-    values = spellings(all_values(column))
+    values = spellings(all_values(column))  # by key
     if len(values) < 2:
         return
     fact = f"{name_of(column)} has the values {shortened(list(values.values()), 8)}"
@@ -138,7 +141,8 @@ def _declare_outcome(document: dict[str, Any], comparison: CatalogueComparison) 
         if role in parameters:
             parameters[role] = str(parameters[role])
     has_classes = model_traits(comparison.config.model.name).outcome is Outcome.CLASSES
-    if not has_classes or parameters.keys() & {"positive", "classes"}:
+    are_stated = "positive" in parameters or "classes" in parameters
+    if not has_classes or are_stated:
         return []
     if note := drafting_of(comparison.job.spec).declare_label(document, comparison.config, comparison.columns):
         return [note]

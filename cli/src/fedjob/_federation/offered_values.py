@@ -19,9 +19,10 @@ ColumnBySite: TypeAlias = Mapping[str, OfferedColumn]
 def all_values(column: ColumnBySite) -> list[str]:
     """Return the values of all sites in the order of their keys, as the first site spells each."""
     names: dict[str, str] = {}
-    for offered in reversed(list(column.values())):
+    for offered in reversed(list(column.values())):  # the first site comes last, and so overwrites the others
         names.update(spellings(offered.categories))
-    # A spelling must lead back to its key. "y" means yes only beside an "n", so otherwise the key itself is listed.
+    # The list will be read again, and has to give the same keys. But "y" has the key of yes only beside an "n", which
+    # another site's "no" may have replaced. In such a case the key itself is listed.
     valid_spellings = spellings(names.values())
     return [valid_spellings.get(key, key) for key in in_order(names)]
 

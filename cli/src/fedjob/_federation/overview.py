@@ -2,7 +2,8 @@
 
 ``fedjob federation show`` and ``serve``, the federation's page and the class `Federation` present these. The inputs
 come from the federation's server: a *view* has the states of sites and jobs, and the *catalogue* has each site's
-*offer*, which describes its data and what its policy allows. Nothing here does I/O.
+*offer*, which describes its data and what its policy allows. A site has *confirmed* the keys once it has compared the
+list of all sites' public keys with the others, which secure aggregation needs. Nothing here does I/O.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -89,6 +90,7 @@ def term_lines(catalogue: Catalogue) -> list[str]:
 
 
 def _terms(offer: SiteOffer | None) -> list[str]:
+    """Return a site's conditions for taking part, as lines such as ``demands: secure aggregation``."""
     if offer is None:
         return ["no offer yet"]
     code = ["code"] if offer.accepts_code else []
@@ -128,7 +130,8 @@ def changes(before: FederationView, now: FederationView) -> Iterator[str]:
     had_confirmed = {site.name for site in before.sites if site.has_confirmed}
     for site in now.sites:
         earlier_key = earlier_keys.get(site.name)
-        if site.state is not SiteState.LEFT and site.key and site.key != earlier_key:
+        has_new_key = bool(site.key) and site.key != earlier_key
+        if has_new_key and site.state is not SiteState.LEFT:
             yield f"{site.name} has a new key" if earlier_key else f"{site.name} has joined"
         elif site.state is not earlier_states.get(site.name):
             yield f"{site.name} {_STATES[site.state]}"
@@ -158,12 +161,13 @@ def next_steps(view: FederationView, where: str = "", catalogue: Catalogue | Non
         steps = "compare `fedjob-client keys` with the other sites, and to run `fedjob-client confirm CODE`"
         yield f"for secure aggregation, ask {shortened(unconfirmed, MAX_NAMED)} to {steps}"
     formats = _data_formats(catalogue.sites) if catalogue else {}
-    examples = [name for name, data_format in formats.items() if data_format in (IMAGES, TEXTS)]
-    may_have_tables = not examples or len(examples) < len(formats)
+    images_and_texts = [name for name, data_format in formats.items() if data_format in (IMAGES, TEXTS)]
+    may_have_tables = not images_and_texts or len(images_and_texts) < len(formats)
     if joined and may_have_tables:
         yield f"draft a job: fedjob init --federation {view.name} --formula 'OUTCOME ~ COLUMN + …'{where}"
-    if examples:
-        yield f"fine-tune a model: fedjob init --federation {view.name} --data {examples[0]} --base NAME{where}"
+    if images_and_texts:
+        data = images_and_texts[0]
+        yield f"fine-tune a model: fedjob init --federation {view.name} --data {data} --base NAME{where}"
 
 
 def _sites_in(view: FederationView, *states: SiteState) -> list[str]:

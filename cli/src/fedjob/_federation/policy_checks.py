@@ -3,6 +3,9 @@
 This file has no rules. It passes the site's offer, its entry in the federation's catalogue, to the rules that the site
 itself applies, in `fedjob_protocol._policy`. An offer tells less than a policy, so a site may still refuse a job that
 passes here.
+
+A *secure sum* is one total of secure aggregation, and its *roster* is the set of sites in it. A *leak* is a setting by
+which totals could still reveal one site's share, such as a changing roster. A policy can allow a leak by its name.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,6 +33,7 @@ def refusals(config: ClientConfig, offer: SiteOffer, sent: Sequence[str], *, can
     """
     if sent:
         yield from map(_in_words, code_objections(accepts_code=offer.accepts_code))
+    # The site's rules as far as its offer tells them. Classes that come as code count as installed.
     terms = replace(
         offered_terms(offer),
         trainers=(*offer.trainers, *sent),
@@ -44,13 +48,13 @@ def sum_refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer)
     if not is_secure(spec):
         return
     may_skip_sites = min_reports(spec) < num_clients(spec) or min_sites(spec) < len(sites_of(spec))
-    leaks = roster_leak((), may_skip_sites=may_skip_sites) | weight_leak(config, update_weighting(spec))
+    leaks = roster_leak(absent=(), may_skip_sites=may_skip_sites) | weight_leak(config, update_weighting(spec))
     yield from map(_in_words, state_objections(config))
     yield from map(_in_words, leak_objections(leaks, _allowed_leaks(offer)))
 
 
 def roster_refusal(offer: SiteOffer, absent: Sequence[str]) -> str | None:
-    """Return why a site would refuse secure sums that lack some sites of its list of keys."""
+    """Return why a site would refuse secure sums without the ``absent`` sites of its federation."""
     leaks = roster_leak(absent, may_skip_sites=False)
     objection = next(leak_objections(leaks, _allowed_leaks(offer)), None)
     return _in_words(objection) if objection else None

@@ -33,7 +33,7 @@ def delete_run(run: RunFolder) -> None:
         withdraw(run)
         job = run.load()
         try:
-            if job.status.federation and not job.status.federation.is_published:
+            if job.status.federation and not job.status.federation.is_published:  # the hub has no results of it
                 LocalHub(federation).request("DELETE", JOB_PATH.format(job=job.metadata.uid), None)
         except FedjobError as error:
             warn(f"warning: the sites may still list this job as paused: {error.message}")

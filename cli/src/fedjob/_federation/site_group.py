@@ -1,8 +1,9 @@
 """Choose the data set, the sites and the kind of aggregation of a job that is drafted for a federation.
 
-Every draft from the catalogue begins here. The job gets one client group, with the sites that offer the data and those
-that have yet to join. With three or more of them, it has secure aggregation by default. *Notes* explain these choices
-to the user.
+Such a draft begins here. Its *source* has the user's choices and each site's *offer*, a description of its data, which
+is ``None`` until the site has joined. The job gets one client group, whose *members* are the sites that offer the data
+and those that have yet to join. With three or more of them, it has secure aggregation by default. *Notes* explain these
+choices to the user.
 """
 
 from collections.abc import Mapping
@@ -60,7 +61,8 @@ def choose_sites(source: CatalogueSource, data: str, privacy: Mapping[str, Any] 
         notes.append(f"members leaves out {shortened(others, MAX_NAMED)}, without the data {data}")
     settings = dict(privacy or {})
     is_secure = source.secure
-    if is_secure is None and not settings.keys() & {"secureAggregation", "secure_aggregation"}:
+    is_in_settings = "secureAggregation" in settings or "secure_aggregation" in settings
+    if is_secure is None and not is_in_settings:
         is_secure = len(members) >= MIN_PARTIES
         notes.append(_aggregation_note(members))
     if is_secure:
@@ -83,14 +85,15 @@ def _aggregation_note(offers: Offers) -> str:
 def set_secure_weighting(spec: dict[str, Any], comparison: CatalogueComparison) -> list[str]:
     """Give a spec with secure aggregation a weighting that its sites allow, and return the notes on such a job."""
     notes = []
-    if spec["clientGroups"][0]["external"].get("members"):
+    leaves_sites_out = bool(spec["clientGroups"][0]["external"].get("members"))
+    if leaves_sites_out:
         notes.append(
             "secure aggregation hides a site only among these members; a rerun with one more would show its sums"
         )
     if not traits(comparison.job.spec).trains or "weighting" in spec["strategy"]:
         return notes
     all_allow_weights = all(allows(offer, UNEQUAL_WEIGHTS) for offer in comparison.offers.values())
-    if comparison.awaited or not all_allow_weights:
+    if comparison.awaited or not all_allow_weights:  # a site that has yet to join may not allow them either
         spec["strategy"]["weighting"] = "Uniform"
         notes.append("the weighting is Uniform, as the sites allow no unequal weights in secure aggregation")
     return notes

@@ -24,7 +24,7 @@ def submit_job(cluster: Cluster, job: FederatedJob, code: Code, options: SubmitO
     """Create a job with its code, and return it as the API server has stored it."""
     if (name := federation_of(job.spec)) is None:
         return create_job(cluster, job, code, options)
-    wants_code = True if options.include else options.code
+    wants_code = True if options.include else options.code  # None leaves it to the comparison
     try:
         offers = find_hub(name, cluster).offers()
     except ClusterError as error:
@@ -35,6 +35,7 @@ def submit_job(cluster: Cluster, job: FederatedJob, code: Code, options: SubmitO
         warn(f"warning: only hub and sites check this job, since the catalogue cannot be read: {error.message}")
         sites_get_code = wants_code is not False
     else:
+        # The comparison needs the traits that a user's algorithm declares. `create_job` reports a failed import.
         job_with_traits, _ = probed(job, code, code.folder)
         sites_get_code = check_offers(job_with_traits, offers, code, sends_code=wants_code)
     return create_job(cluster, job, replace(code, goes_to_sites=sites_get_code), options)

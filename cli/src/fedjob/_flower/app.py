@@ -2,6 +2,9 @@
 
 The app's ``ServerApp`` runs in a child process, and sends requests. Each time that it starts a strategy, a *stage*
 begins, which is one job. When a run is resumed, the app starts anew, and finished stages are replayed.
+
+The app's first request describes its *project*: a name and a partial spec. The job made from these is the *outline*.
+The *wanted* job is the one that the app asks for in a stage, as opposed to the one that a resumed run has stored.
 """
 
 from collections.abc import Mapping
@@ -66,8 +69,9 @@ def start_app(options: AppOptions, plan: Plan, forks: ForkServer | None = None) 
     if not IS_UNIX and (options.folder / "pyproject.toml").is_file():  # before the advice to install Flower
         raise app_error(options.folder, FLOWER_NEEDS_FORK)
     check_app(options.folder)
-    if (fields := replacing_server(options.overrides)) and not plan.resume:
-        warn(f"warning: with --set {', '.join(fields)} the app runs as a manifest")
+    server_fields = replacing_server(options.overrides)  # overridden fields that only work without the ServerApp
+    if server_fields and not plan.resume:
+        warn(f"warning: with --set {', '.join(server_fields)} the app runs as a manifest")
         return start_job(check_document(options.document()), plan, forks)
     return Runner(partial(_run_app, options, plan), forks)
 
@@ -80,11 +84,12 @@ def _run_app(options: AppOptions, plan: Plan, runner: Runner) -> FederatedJob:
             runner.stoppable(app.interrupt),
         ):
             project = app.receive()
-            # Other overrides may need fields that only the whole spec has.
-            named = [override for override in options.overrides if override.startswith("metadata.")]
-            outline = check_document(document_of(project["name"], project["spec"]), named)
+            # The name selects the folder. Other overrides may need fields that only a stored run's whole spec has.
+            metadata_overrides = [override for override in options.overrides if override.startswith("metadata.")]
+            outline = check_document(document_of(project["name"], project["spec"]), metadata_overrides)
             folder = choose(outline.metadata.name, plan.folder, resume=plan.resume, parent=plan.runs)
-            if not plan.resume or stage_of(folder.load()):
+            uses_server_app = not plan.resume or stage_of(folder.load()) != 0
+            if uses_server_app:
                 with ExitStack() as held:
                     return _AppRun(app, folder, options, plan=plan, runner=runner, project=project, held=held).serve()
     except AppError as error:
@@ -110,6 +115,8 @@ def _stored(job: FederatedJob, outline: FederatedJob, options: AppOptions) -> Fe
 
 
 class _AppRun:
+    """Answers the requests of one start of a ServerApp. ``held`` keeps the folder's lock from the first stage on."""
+
     def __init__(
         self,
         app: ServerProcess,
@@ -133,6 +140,7 @@ class _AppRun:
         self._has_begun = False
 
     def serve(self) -> FederatedJob:
+        """Give the app its settings, run each stage that it asks for, and return the last job."""
         outline = self._job(self._project["spec"], self._options.overrides)
         options = self._options
         clients = num_clients(outline.spec)
@@ -146,13 +154,15 @@ class _AppRun:
             clients=clients,
             seed=outline.spec.seed,
             init_seed=init_seed(seed=outline.spec.seed),
-            rounds=overridden(options.overrides, "rounds") and outline.spec.rounds,
+            rounds=outline.spec.rounds if overridden(options.overrides, "rounds") else None,
             substitute=options.substitute,
             libraries=libraries,
         )
         while (request := self._app.receive())["kind"] != "end":
-            if request["kind"] == "stage" and self._stage(request).status.phase is Phase.FAILED:
-                return self._folder.load()
+            if request["kind"] == "stage":
+                job = self._run_stage(request)
+                if job.status.phase is Phase.FAILED:
+                    return self._folder.load()
             self._app.answer()
         self._app.answer()
         self._app.wait()
@@ -162,23 +172,25 @@ class _AppRun:
             )
         return self._folder.load()
 
-    def _stage(self, request: Request) -> FederatedJob:
+    def _run_stage(self, request: Request) -> FederatedJob:
         folder = self._folder
         options = self._options
-        # The app has derived the seed of this stage from the given one.
+        # The app has derived this stage's seed from the user's, so a `--set spec.seed` must not replace it.
         wanted = self._job(request["spec"], (*options.overrides, f"spec.seed={request['spec']['seed']}"))
         stage = stage_of(wanted)
         if self._has_begun:
             self._check(wanted)
         else:
-            self._held.callback(folder.prepare(lambda: self._check(wanted)).release)
+            lock = folder.prepare(lambda: self._check(wanted))
+            self._held.callback(lock.release)
         self._has_begun = True
-        if earlier(folder, stage).job_file.exists():
-            inform(f"stage {stage} is finished: {earlier(folder, stage).path}")
+        finished = earlier(folder, stage)
+        if finished.job_file.exists():
+            inform(f"stage {stage} is finished: {finished.path}")
             self._app.answer()
             self._runner.begin(folder)
             replay(self._app)
-            return earlier(folder, stage).load()
+            return finished.load()
         listening = open_listening(wanted, self._plan.listen, self._plan.environment)
         self._write(wanted)
         preload(self._runner.forks, wanted, str(self._home))
@@ -205,7 +217,8 @@ class _AppRun:
     def _job(self, spec: Request, overrides: tuple[str, ...]) -> FederatedJob:
         job = check_document(document_of(self._project["name"], spec), overrides)
         problems = [Problem(field, "the ServerApp of this run decides that") for field in replacing_server(overrides)]
-        if problems := problems + problems_here(job):
+        problems += problems_here(job)
+        if problems:
             raise ManifestError(problems)
         return job
 
@@ -215,7 +228,7 @@ class _AppRun:
         finished = earlier(self._folder, stage_of(wanted))
         if not self._plan.resume:
             if not self._has_begun:  # another run may have taken the folder while the app started
-                choose(wanted.metadata.name, folder.path, resume=False)
+                choose(wanted.metadata.name, folder.path, resume=False)  # raises in that case
         elif finished.job_file.exists():
             stored = finished.load()
             if problems := immutable_changes(stored.spec, packed_like(wanted, stored).spec, complete=True):
@@ -226,15 +239,19 @@ class _AppRun:
             raise AppError(CHANGED)
 
     def _write(self, wanted: FederatedJob) -> None:
+        """Store the job of a stage: resume it, or move the previous stage to a subfolder and create it."""
         folder = self._folder
-        before = stage_of(folder.load()) if folder.job_file.exists() else 0
-        wanted = packed(wanted, folder.load() if before == stage_of(wanted) else None, str(self._home))
+        stored_stage = stage_of(folder.load()) if folder.job_file.exists() else 0
+        is_same_stage = stored_stage == stage_of(wanted)
+        stored = folder.load() if is_same_stage else None
+        wanted = packed(wanted, stored, str(self._home))  # chooses how many clients share a process
         with file_errors(folder.job_file):
-            if before == stage_of(wanted):
+            if is_same_stage:
                 resumed(wanted, folder)
                 return
-            if before:
-                inform(f"stage {stage_of(wanted)} begins; stage {before} is now in {set_aside(folder).path}")
+            if stored_stage:
+                moved = set_aside(folder)
+                inform(f"stage {stage_of(wanted)} begins; stage {stored_stage} is now in {moved.path}")
             created(wanted, folder, self._home)
 
 

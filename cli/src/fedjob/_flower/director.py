@@ -43,8 +43,10 @@ class Director:
         self._seen = Observed()
         spec = self._job.spec
         parameters = STRATEGIES[spec.strategy.name].model_validate(dict(spec.strategy.parameters))
-        least = getattr(parameters, "least_updates", 1)
-        self._direction = Direction(min_reports=None if needs_all or spec.round_policy.min_reports else least)
+        # Flower's strategies go on with the replies that they get, so by default a round needs as few as possible.
+        least_updates = getattr(parameters, "least_updates", 1)
+        keeps_quorum_of_spec = needs_all or bool(spec.round_policy.min_reports)
+        self._direction = Direction(min_reports=None if keeps_quorum_of_spec else least_updates)
         self._changed = asyncio.Event()
         self.wake: Callable[[], None] = lambda: None
         self.failures: list[str] = []
@@ -68,7 +70,8 @@ class Director:
         serving = asyncio.create_task(self._serve())
         try:
             await asyncio.wait({engine, serving}, return_when=asyncio.FIRST_COMPLETED)
-            if not engine.done() or engine.result().status.phase is Phase.COMPLETE:
+            has_failed = engine.done() and engine.result().status.phase is not Phase.COMPLETE
+            if not has_failed:
                 await serving
             return await asyncio.shield(engine)
         finally:
@@ -89,10 +92,10 @@ class Director:
                 case "evaluate":
                     answer = await self._evaluate(request)
                 case "report":
-                    self._want(reported=request["round"], metrics=request["metrics"])
+                    self._change_direction(reported=request["round"], metrics=request["metrics"])
                 case "finish":
                     self.failures = request["failures"]
-                    self._want(has_ended=True)
+                    self._change_direction(has_ended=True)
                     return
                 case "stage" | "end":
                     raise AppError("the ServerApp went on after an exception in its strategy; correct that")
@@ -106,8 +109,8 @@ class Director:
         status = self._job.status
         if number <= status.rounds.committed or status.phase is Phase.COMPLETE:
             raise AppError(CHANGED)
-        self._want(round=number, participants=tuple(clients), evaluators=())
-        record = await self._until(lambda: self._record(number))
+        self._change_direction(round=number, participants=tuple(clients), evaluators=())
+        record = await self._until(lambda: self._committed_record(number))
         reasons = {failure.client: failure.message for failure in record.failed}
         missing = set(clients) - {contributor.client for contributor in record.contributors}
         errors = {index: reasons.get(index) or "no update before the deadline" for index in missing}
@@ -116,36 +119,49 @@ class Director:
     async def _evaluate(self, request: Request) -> dict[str, Any]:
         number = request["round"]
         clients = request["clients"]
-        self._want(evaluators=tuple(clients))
+        self._change_direction(evaluators=tuple(clients))
+
+        def all_have_answered_or_are_lost() -> bool:
+            settled = {*self._finished_evaluations(number), *self._job.status.clients.lost_indices}
+            return settled.issuperset(clients)
+
         with suppress(TimeoutError):
             async with asyncio.timeout(self._job.spec.evaluation.deadline_seconds):
-                await self._until(
-                    lambda: {*self._answers(number), *self._job.status.clients.lost_indices} >= {*clients}
-                )
-        views = self._answers(number)
+                await self._until(all_have_answered_or_are_lost)
+        views = self._finished_evaluations(number)
         failed = {index: view.message for index, view in views.items() if view.state is EvaluationState.FAILED}
         missing = [index for index in clients if index in failed or index not in views]
         return {"errors": {index: failed.get(index) or "the client did not answer" for index in missing}}
 
-    def _record(self, number: int) -> RoundRecord | None:
-        views = (replica.round for replica in self._seen.replicas.values())
-        records = (view.record for view in views if view and view.round == number and view.replication is None)
-        return next(filter(None, records), None)
+    def _committed_record(self, number: int) -> RoundRecord | None:
+        """Return the record of a round, once an aggregator has it and waits for no standby to copy it."""
+        for replica in self._seen.replicas.values():
+            view = replica.round
+            if view and view.round == number and view.replication is None and view.record:
+                return view.record
+        return None
 
-    def _answers(self, number: int) -> dict[int, EvaluationView]:
-        views = self._seen.client_evaluations.items()
-        return {i: view for i, view in views if view.base.round == number and view.state is not EvaluationState.RUNNING}
+    def _finished_evaluations(self, number: int) -> dict[int, EvaluationView]:
+        return {
+            index: view
+            for index, view in self._seen.client_evaluations.items()
+            if view.base.round == number and view.state is not EvaluationState.RUNNING
+        }
 
-    def _want(self, **fields: Any) -> None:
+    def _change_direction(self, **fields: Any) -> None:
         self._direction = replace(self._direction, **fields)
         self.wake()
 
     async def _until(self, find: Callable[[], Found | None]) -> Found:
-        async with background(self._app.readable(), "ServerApp") as ended:  # it sends nothing while it waits
+        """Call ``find`` after each pass of the loop, and return its first true result.
+
+        The app sends nothing while it waits for an answer. So if its pipe gets readable, it has died or misbehaves.
+        """
+        async with background(self._app.readable(), "ServerApp") as ended:
             ended.add_done_callback(lambda _: self._changed.set())
             while not (result := find()):
                 if ended.done():
-                    self._app.receive()
+                    self._app.receive()  # raises if the app has died
                     raise AppError("the ServerApp sent messages before it had the replies to its last ones")
                 self._changed.clear()
                 await self._changed.wait()

@@ -20,7 +20,7 @@ SERVERS_FIELDS: Final = (
     "privacy.secureAggregation",
     "privacy.differential",
 )
-"""Fields for what a running `ServerApp` decides, or that hide the replies from it."""
+"""Fields that conflict with a running `ServerApp`: it decides these things itself, or could not see the replies."""
 
 
 def overridden(overrides: Sequence[str], field: str) -> Any:
@@ -42,7 +42,8 @@ def replacing_server(overrides: Sequence[str]) -> list[str]:
 def clients_in(overrides: Sequence[str]) -> int | None:
     """Return the number of clients that overrides set."""
     counts = [group.get("replicas") for group in _groups(overrides)]
-    return sum(count for count in counts if isinstance(count, int) and count > 0) or None
+    total = sum(count for count in counts if isinstance(count, int) and count > 0)
+    return total if total > 0 else None
 
 
 def _groups(overrides: Sequence[str]) -> list[dict[str, Any]]:

@@ -44,13 +44,13 @@ class ServerProcess:
     ) -> None:
         self._on_initial = on_initial
         self._is_interrupted = False
-        self._connection, theirs = Pipe()
-        with theirs:
+        self._connection, child_end = Pipe()
+        with child_end:
             self._process = subprocess.Popen(  # noqa: S603 - our own program
-                [sys.executable, "-Pu", "-m", "fedjob_client.flower._server_app", str(theirs.fileno()), *run_config],
+                [sys.executable, "-Pu", "-m", "fedjob_client.flower._server_app", str(child_end.fileno()), *run_config],
                 stdin=subprocess.PIPE,
                 stdout=output,
-                pass_fds=[theirs.fileno()],
+                pass_fds=[child_end.fileno()],
                 cwd=folder,
                 env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ)},
                 start_new_session=True,
@@ -73,7 +73,7 @@ class ServerProcess:
         return request
 
     async def readable(self) -> None:
-        """Wait until `receive` would not."""
+        """Wait until `receive` would return or raise without blocking."""
         loop = asyncio.get_running_loop()
         ready = asyncio.Event()
         loop.add_reader(self._connection.fileno(), ready.set)
@@ -81,7 +81,7 @@ class ServerProcess:
             await ready.wait()
         finally:
             loop.remove_reader(self._connection.fileno())
-            os.set_blocking(self._connection.fileno(), True)  # uvloop has changed it
+            os.set_blocking(self._connection.fileno(), True)  # uvloop has made it non-blocking
 
     def answer(self, **fields: Any) -> None:
         """Answer the last request."""
@@ -101,7 +101,7 @@ class ServerProcess:
         timer.start()
 
     def _kill(self) -> None:
-        if not self._connection.closed:
+        if not self._connection.closed:  # after `close`, the id may belong to another process
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(self._process.pid, signal.SIGKILL)
 

@@ -27,7 +27,7 @@ def earlier(folder: RunFolder, stage: int) -> RunFolder:
 
 
 def set_aside(folder: RunFolder) -> RunFolder:
-    """Move a finished job to the folder of its stage, and return that. After a crash, a second call completes it."""
+    """Move a finished job to the folder of its stage, and return that. If this is interrupted, call it again."""
     job = folder.load()
     target = earlier(folder, stage_of(job))
     with file_errors(target.path):
@@ -37,6 +37,6 @@ def set_aside(folder: RunFolder) -> RunFolder:
             if (folder.path / name).exists() and not (target.path / name).exists():
                 (folder.path / name).rename(target.path / name)
             (folder.path / name).mkdir(exist_ok=True)
-        for file in (folder.path / "run").iterdir():
+        for file in (folder.path / "run").iterdir():  # files of the ended processes, such as the page's address
             file.unlink()
     return target

@@ -1,4 +1,7 @@
-"""Commands of a federation's coordinator."""
+"""Declare the commands of ``fedjob federation``, with which a coordinator runs the server that sites join, the *hub*.
+
+The docstrings are the help texts. Each command imports its implementation when it runs, so ``--help`` is fast.
+"""
 
 from contextlib import suppress
 from pathlib import Path
@@ -53,11 +56,12 @@ def serve_command(name: str, forgets: bool, opens_page: bool, **options: Any) ->
     from fedjob._federation.hub_process import HubOptions, served_hub
 
     interrupt_on_signals()
-    given = HubOptions(**options)
-    with suppress(KeyboardInterrupt), served_hub(name, given, forgets=forgets) as process:
-        from fedjob._cli.serve import serve  # only now, since the next command of a script waits for the hub
+    requested = HubOptions(**options)
+    with suppress(KeyboardInterrupt), served_hub(name, requested, forgets=forgets) as process:
+        # This import is slow, so it follows the start of the hub, which the next command of a script waits for.
+        from fedjob._cli.serve import serve
 
-        serve(process, given, opens_page=opens_page)
+        serve(process, requested, opens_page=opens_page)
     say(f"the hub has stopped; resume it with: fedjob federation serve {name}")
 
 

@@ -1,4 +1,8 @@
-"""Commands that submit, watch and change jobs."""
+"""Declare the commands that submit, watch and change jobs.
+
+The docstrings are the help texts. Each command imports its implementation when it runs, so ``--help`` is fast. The
+decorator `ON_CLUSTER` passes the selected ``cluster``, or ``None`` if neither an option nor the target asks for one.
+"""
 
 import sys
 from pathlib import Path
@@ -70,13 +74,14 @@ def list_command(everywhere: bool, cluster: "Cluster | None") -> None:
     from fedjob._cluster.client import Cluster
     from fedjob._local.folder import all_runs
 
-    if cluster is None and not everywhere and (runs := all_runs()):
+    asks_for_cluster = cluster is not None or everywhere
+    if not asks_for_cluster and (runs := all_runs()):
         show_runs(runs)
         return
     try:
         show_jobs(cluster or Cluster(), everywhere=everywhere)
     except FedjobError as failure:
-        if cluster is None and not everywhere:
+        if not asks_for_cluster:
             raise FedjobError(f"there are no runs in runs/, and {failure}", exit_code=failure.exit_code) from failure
         raise
 

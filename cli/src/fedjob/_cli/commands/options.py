@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 import click
 from typing_extensions import override
@@ -13,9 +13,6 @@ from fedjob._cli.commands.root import PLUGIN
 from fedjob._engine.security import INSECURE_VARIABLE, Security, parse_address
 from fedjob._errors import FedjobError, UsageError
 from fedjob._local.locations import local_path, location, without_slash
-
-if TYPE_CHECKING:
-    pass
 
 
 class PathType(click.Path):
@@ -32,10 +29,11 @@ class PathType(click.Path):
     @override
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         try:
-            found = self._parse(without_slash(value) if self._takes_prefixes else value)
+            parsed = self._parse(without_slash(value) if self._takes_prefixes else value)
         except UsageError as error:
             self.fail(error.message, param, ctx)
-        return found if isinstance(found, str) else super().convert(value, param, ctx)
+        is_url = isinstance(parsed, str)
+        return parsed if is_url else super().convert(value, param, ctx)
 
 
 PORT = click.IntRange(1, 65535)
@@ -82,8 +80,8 @@ def security_options(command: Function) -> Function:
     """Add the options for connections between clients and server, and pass them on as one `Security`."""
 
     @wraps(command)
-    def secured(*, tls_cert: Path | None, tls_key: Path | None, insecure: bool, **given: Any) -> None:
-        command(**given, security=Security(tls_cert=tls_cert, tls_key=tls_key, insecure=insecure))
+    def secured(*, tls_cert: Path | None, tls_key: Path | None, insecure: bool, **arguments: Any) -> None:
+        command(**arguments, security=Security(tls_cert=tls_cert, tls_key=tls_key, insecure=insecure))
 
     function = cast("Function", secured)
     file = PathType(exists=True, dir_okay=False)
@@ -111,20 +109,25 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
         @click.option("-n", "--namespace", help="Namespace of the job on a cluster.  [default: from the context]")
         @click.option("--context", help="Context of the kubeconfig.  [default: the current one]")
         @wraps(command)
-        def located(*, namespace: str | None, context: str | None, **given: Any) -> None:
+        def located(*, namespace: str | None, context: str | None, **arguments: Any) -> None:
             from fedjob._cluster.client import Cluster
 
             is_plugin = click.get_current_context().find_root().info_name == PLUGIN
-            is_cluster = is_needed or is_plugin or namespace is not None or context is not None
-            target = next(iter(given.get("targets", ())), given.get("target"))
+            targets = arguments.get("targets")
+            target = targets[0] if targets else arguments.get("target")
             if target is not None:
                 local_path(target)  # refuses a URL
-            is_cluster |= str(target).startswith(("pvc/", "persistentvolumeclaim/")) and not Path(str(target)).exists()
-            if is_cluster or target is None or "/" in target or Path(target).exists():
-                command(**given, cluster=Cluster(namespace=namespace, context=context) if is_cluster else None)
+            has_cluster_option = namespace is not None or context is not None
+            is_claim = str(target).startswith(("pvc/", "persistentvolumeclaim/")) and not Path(str(target)).exists()
+            if is_needed or is_plugin or has_cluster_option or is_claim:
+                command(**arguments, cluster=Cluster(namespace=namespace, context=context))
                 return
+            if target is None or "/" in target or Path(target).exists():  # no job has a slash in its name
+                command(**arguments, cluster=None)
+                return
+            # Only a guess leads to the cluster, so an error has to mention the missing folder too.
             try:
-                command(**given, cluster=Cluster())
+                command(**arguments, cluster=Cluster())
             except FedjobError as failure:
                 hint = f" (there is runs/{target})" if Path("runs", target).exists() else ""
                 message = f"there is no folder {target}{hint}, so it is treated as a job on a cluster: {failure}"

@@ -1,4 +1,7 @@
-"""Commands that write and check manifests and data."""
+"""Declare the commands that write and check manifests and data.
+
+The docstrings are the help texts. Each command imports its implementation when it runs, so ``--help`` is fast.
+"""
 
 import sys
 from pathlib import Path
@@ -22,7 +25,7 @@ from fedjob._cli.output import answer
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
 
-_OF_FINE_TUNING = ("images", "texts", "base", "lora", "text")
+_FINE_TUNING_OPTIONS = ("images", "texts", "base", "lora", "text")
 
 
 @cli.command("validate")
@@ -203,7 +206,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @OVERRIDES
 @ON_CLUSTER
 def init_command(
-    file: Path | None, flower: Path | None, cluster: "Cluster | None", *, substitute: bool, force: bool, **study: Any
+    file: Path | None, flower: Path | None, cluster: "Cluster | None", *, substitute: bool, force: bool, **options: Any
 ) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
@@ -216,27 +219,31 @@ def init_command(
     model.
     """
     if extra := click.get_current_context().args:
-        paths = next((f"--{name} before each path" for name in ("images", "texts") if study[name]), None)
+        paths = next((f"--{name} before each path" for name in ("images", "texts") if options[name]), None)
         advice = paths or "--table before each table, and quote a formula"
         raise click.UsageError(f"unexpected argument {extra[0]!r}; put {advice}")
     if substitute and flower is None:
         raise click.UsageError("--replace-aggregation needs --flower")
-    if study["federation"] is None and (study["data"] or (cluster and (cluster.namespace or cluster.context))):
+    names_cluster = cluster is not None and bool(cluster.namespace or cluster.context)
+    if options["federation"] is None and (options["data"] or names_cluster):
         raise click.UsageError("--data, --namespace and --context need --federation; name a file with --table")
-    overrides = study.pop("overrides") if flower else ()
-    if flower and study["local_baseline"]:
+    overrides = options.pop("overrides") if flower else ()
+    if flower and options["local_baseline"]:
         raise click.UsageError("--local-baseline does not work with a Flower app; omit it")
-    if all(value in (None, ()) for name, value in study.items() if name != "local_baseline"):
+    used = {name for name, value in options.items() if value not in (None, ())}
+    describes_data = bool(used - {"local_baseline"})
+    if not describes_data:
         from fedjob._cli.init import init
 
-        init(file, flower, overrides, substitute=substitute, local_baseline=bool(study["local_baseline"]), force=force)
-    elif flower is None and any(study[name] not in (None, ()) for name in _OF_FINE_TUNING):
+        local_baseline = bool(options["local_baseline"])
+        init(file, flower, overrides, substitute=substitute, local_baseline=local_baseline, force=force)
+    elif flower is None and used.intersection(_FINE_TUNING_OPTIONS):
         from fedjob._cli.init_examples import init_examples
 
-        init_examples(file or Path("job.yaml"), study, cluster, force=force)
+        init_examples(file or Path("job.yaml"), options, cluster, force=force)
     elif flower is None:
         from fedjob._cli.init_tables import init_tables
 
-        init_tables(file or Path("job.yaml"), study, cluster, force=force)
+        init_tables(file or Path("job.yaml"), options, cluster, force=force)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables, pictures and texts")

@@ -1,4 +1,8 @@
-"""Commands for the results of a job."""
+"""Declare the commands for the results of a job: its report, rounds, models and predictions.
+
+The docstrings are the help texts. Each command imports its implementation when it runs, so ``--help`` is fast. The
+decorator `ON_CLUSTER` passes the job's ``cluster``, or ``None`` if the target is the folder of a local run.
+"""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

@@ -2,7 +2,7 @@
 
 import re
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from typing_extensions import override
@@ -10,9 +10,6 @@ from typing_extensions import override
 from fedjob._cli.output import EXIT_INTERRUPTED, answers_in_json
 from fedjob._cli.terminal import Terminal
 from fedjob._observer import observed_by
-
-if TYPE_CHECKING:
-    pass
 
 PLUGIN = "kubectl fedjob"
 LOCAL = frozenset({"run", "try", "partition", "survey", "data", "lab", "server"})
@@ -60,7 +57,7 @@ class Command(click.Command):
         Raises:
             click.UsageError: If they are wrong.
         """
-        given = list(args)
+        original_args = list(args)  # parsing consumes the list
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
@@ -72,10 +69,11 @@ class Command(click.Command):
                 field: str | None = "spec.clientGroups[0].replicas"
             else:
                 field = nearest_field(name, FederatedJobSpec, "spec")
-            if field is None or all(parameter.name != "overrides" for parameter in self.params):
+            has_set_option = any(parameter.name == "overrides" for parameter in self.params)
+            if field is None or not has_set_option:
                 raise
-            _, _, after = " ".join(given).partition(error.option_name)
-            value = re.match(r"[ =]([^\s-]\S*)", after)
+            _, _, after = " ".join(original_args).partition(error.option_name)
+            value = re.match(r"[ =]([^\s-]\S*)", after)  # the 3 of `--rounds 3` or `--rounds=3`
             raise click.UsageError(
                 f"No such option: {error.option_name}. To set this field of the manifest, use "
                 f"--set {field}={value[1] if value else 'VALUE'}",
@@ -96,7 +94,7 @@ class Commands(click.Group):
     """A group of commands."""
 
     command_class = Command
-    group_class = type
+    group_class = type  # tells click to use this class for subgroups too
 
     @override
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -111,10 +109,11 @@ class Commands(click.Group):
             super().format_commands(ctx, formatter)
             return
         shown = self.list_commands(ctx)
-        column = max(map(len, shown))
+        name_width = max(map(len, shown))
+        help_width = formatter.width - 6 - name_width  # click leaves the same 6 columns for spacing
         for task, names in TASKS:
             rows = [
-                (name.ljust(column), self.commands[name].get_short_help_str(formatter.width - 6 - column))
+                (name.ljust(name_width), self.commands[name].get_short_help_str(help_width))
                 for name in names
                 if name in shown
             ]

@@ -1,4 +1,7 @@
-"""Commands that run programs on this machine."""
+"""Declare the commands that run programs on this machine: ``run``, ``lab`` and ``server``.
+
+The docstrings are the help texts. Each command imports its implementation when it runs, so ``--help`` is fast.
+"""
 
 import os
 import sys
@@ -28,8 +31,11 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def _programs() -> Iterator["ForkServer"]:
-    """Prepare the start of programs while this one imports its own modules: both take a second."""
+def _fork_server() -> Iterator["ForkServer"]:
+    """Start the process from which clients and aggregators are forked.
+
+    Its imports take a second, as do those of the command. So the command imports inside the block, and they overlap.
+    """
     from fedjob_protocol._runtime.forkserver import ForkServer
 
     forks = ForkServer(os.environ)
@@ -65,7 +71,7 @@ def run_command(**options: Any) -> None:
 
     Exit codes: 0 Complete, 1 Failed, 2 wrong manifest or usage (nothing was started), 130 interrupted (can be resumed).
     """
-    with _programs() as forks:
+    with _fork_server() as forks:
         from fedjob._cli.run import RunOptions, run
 
         sys.exit(run(RunOptions(**options), forks))
@@ -154,7 +160,7 @@ def server_command(**options: Any) -> None:
     which describes the clients that register. Without FILE, a small network learns handwritten digits. If the
     environment variable FEDJOB_REGISTRATION_TOKEN is set, clients need this token to register.
     """
-    with _programs() as forks:
+    with _fork_server() as forks:
         from fedjob._cli.server import run_server
         from fedjob._engine.sessions import ServerOptions
 

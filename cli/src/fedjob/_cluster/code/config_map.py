@@ -37,7 +37,7 @@ class Archive:
     fields: Document
     """Fields of ``spec.code``."""
     has_state: bool = False
-    """A trainer in it declares state."""
+    """A trainer in it keeps state between rounds, so its clients need volumes."""
 
     def name_in(self, job: Document) -> None:
         """Make the document of a job refer to a new ConfigMap for this code."""
@@ -92,14 +92,17 @@ def stored(cluster: Cluster, archive: Archive, job: Document) -> Iterator[None]:
                 warn(f"warning: ConfigMap {name} may have no owner: {error}; delete it when the job is gone")
 
 
-def _owner(cluster: Cluster, job_name: str, name: str) -> Document | None:
-    """Ask the cluster for the job: a request that failed or was interrupted may still have created it."""
+def _owner(cluster: Cluster, job_name: str, config_map_name: str) -> Document | None:
+    """Return an owner reference to the job, if it exists and uses this ConfigMap.
+
+    The cluster is asked, since a request that failed or was interrupted may still have created the job.
+    """
     try:
         job = cluster.job(job_name)
     except ClusterError as error:
         if error.reason == "NotFound":
             return None
         raise
-    if job.spec.code is None or job.spec.code.config_map != name:
+    if job.spec.code is None or job.spec.code.config_map != config_map_name:
         return None
     return {"apiVersion": API_VERSION, "kind": KIND, "name": job_name, "uid": job.metadata.uid}

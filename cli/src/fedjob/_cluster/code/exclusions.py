@@ -14,6 +14,7 @@ from typing import Final
 from pathspec import GitIgnoreSpec
 
 SETTINGS: Final = frozenset({".cfg", ".ini", ".j2", ".jinja", ".json", ".toml", ".txt", ".yaml", ".yml"})
+"""Suffixes of configuration files, which may be sent with the code."""
 MAX_SETTINGS_BYTES: Final = 64 << 10
 """A larger file of settings counts as data."""
 _SECRET_NAME: Final = re.compile(
@@ -22,14 +23,17 @@ _SECRET_NAME: Final = re.compile(
     r"|(?!.*\.py$)(.*[._-])?(secrets?|credentials?|passwords?|token|kubeconfig|service.?account|api.?keys?)([._-].*)?",
     re.IGNORECASE,
 )
+"""Names of files and folders with credentials. Of Python files, only those like ``secrets.py`` match."""
 _SECRET_TEXT: Final = re.compile(
     rb"-----BEGIN [A-Z ]{0,20}PRIVATE KEY|\b(AKIA|ASIA)[A-Z0-9]{16}\b|\b(gh[pousr]|github_pat|hf)_[A-Za-z0-9]{22}"
     rb"|\b(sk|glpat|xox[abp])-[\w-]{20}|\bAIza[\w-]{35}|AccountKey=[\w+/]{20}|client-key-data:"
     rb"|://[^\s/:@]{1,64}:[^\s/@{$%<]{3,128}@"
 )
+"""Private keys, the tokens of well-known services, and URLs with a password."""
 _ASSIGNMENT: Final = rb"(?im)(password|passwd|secret|(secret|api|access)[_-]?key|(access|auth|api)[_-]?token)"
 _IN_CODE: Final = re.compile(_ASSIGNMENT + rb"""["']?\]? *(: *str *)?[:=] *["'][^\s"'{$<]{8,}["']""")
 _IN_SETTINGS: Final = re.compile(_ASSIGNMENT + rb"""["']? *[:=] *["']?[^\s"'{$<]{6}""")
+"""These two match ``password = "…"`` and its kin, but no placeholder that starts with ``{``, ``$`` or ``<``."""
 _PRIVATE_MARKERS: Final = (
     "serve/lock",
     "party.key",
@@ -41,7 +45,7 @@ _PRIVATE_MARKERS: Final = (
 
 
 class Why(StrEnum):
-    """Reasons, as they are shown."""
+    """Reasons for leaving a file out, as they are shown."""
 
     FEDERATION = "private to a hub or a site"
     SECRET = "looks like a secret"  # noqa: S105 - a reason
@@ -55,17 +59,18 @@ class Why(StrEnum):
 
 
 NAMED_ONLY: Final = frozenset({Why.FEDERATION, Why.SECRET, Why.LINK, Why.ENVIRONMENT})
-"""A pattern does not override these; the file's exact path does, apart from the first."""
+"""A glob in ``--include`` does not override these reasons. The file's exact path does, except for `Why.FEDERATION`."""
 
 
 def secret_line(path: Path, content: bytes) -> int | None:
     """Return the number of a line that looks like a credential."""
-    match = _SECRET_TEXT.search(content) or (_IN_CODE if path.suffix == ".py" else _IN_SETTINGS).search(content)
+    assignment = _IN_CODE if path.suffix == ".py" else _IN_SETTINGS
+    match = _SECRET_TEXT.search(content) or assignment.search(content)
     return content.count(b"\n", 0, match.start()) + 1 if match else None
 
 
 def is_invitation(path: Path, content: bytes) -> bool:
-    """Return whether a file is an invitation under another name."""
+    """Return whether a file has the fields of an invitation, whose secret lets anyone join a federation as a site."""
     return path.suffix != ".py" and all(b'"%s"' % key in content for key in (b"hub", b"site", b"secret", b"expiresAt"))
 
 
@@ -74,11 +79,11 @@ class Exclusions:
 
     def __init__(self, folder: Path, data: Iterable[Path]) -> None:
         self._folder = folder
-        self._data = set(data) - {folder, *folder.parents}
+        self._data = set(data) - {folder, *folder.parents}  # a data path of "." must not turn every file into data
         self._patterns: dict[Path, GitIgnoreSpec] = {}
-        self._top = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
+        self._git_root = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
         if self._is_ignored(folder):  # then it is no part of that repository
-            self._top = folder
+            self._git_root = folder
 
     def reason(self, path: Path) -> Why | None:
         """Return the weightiest reason against a file or folder, without reading it."""
@@ -87,6 +92,7 @@ class Exclusions:
         steps = _steps(self._folder, path)
         target = path.resolve()
         is_code = path.suffix == ".py"
+        # A package may be called `token`, so code is judged by its own name, and other files also by their folders.
         names = [path.name] if is_code else [step.name for step in steps]
         if any(_SECRET_NAME.fullmatch(name) for name in (target.name, *names)):
             return Why.SECRET
@@ -113,15 +119,17 @@ class Exclusions:
         """Return whether a path leads to an invitation, or to the keys or records of a federation."""
         target = path.resolve()
         folders = {target, *target.parents} - set(self._folder.parents)
-        if target.suffix == ".py":
+        if target.suffix == ".py":  # a script beside such files may be sent, but none from a private subfolder
             folders.discard(self._folder)
-        return ".invitation" in (*path.suffixes, *target.suffixes) or any(map(_is_private_folder, folders))
+        has_invitation_suffix = ".invitation" in (*path.suffixes, *target.suffixes)
+        return has_invitation_suffix or any(map(_is_private_folder, folders))
 
     def _is_ignored(self, path: Path) -> bool:
-        """Follow git: the nearest file with a match decides, and nothing returns from an ignored folder."""
-        steps = _steps(self._top, path)
+        """Follow git: the nearest .gitignore with a match decides, and all below an ignored folder is ignored."""
+        steps = _steps(self._git_root, path)
         for depth, step in enumerate(steps):
             end = "/" if step.is_dir() else ""
+            # True means ignored, False exempted by a pattern with "!", and None that no pattern matches.
             verdicts = (
                 self._gitignore(above).check_file(step.relative_to(above).as_posix() + end).include
                 for above in step.parents[: depth + 1]
@@ -147,7 +155,7 @@ def _is_pattern(line: str) -> bool:
 
 
 def _steps(top: Path, path: Path) -> list[Path]:
-    """Return the folders between two paths, and the lower path."""
+    """Return the paths on the way down from ``top``: for /a and /a/b/c.py, these are /a/b and /a/b/c.py."""
     return [*reversed(path.parents), path][len(top.parts) :]
 
 
@@ -157,5 +165,5 @@ def _is_environment(path: Path) -> bool:
 
 
 def _is_private_folder(path: Path) -> bool:
-    is_parent = path.name == "federations" and not any(path.glob("*.py"))
-    return is_parent or any(os.path.lexists(path / marker) for marker in _PRIVATE_MARKERS)
+    holds_hubs = path.name == "federations" and not any(path.glob("*.py"))
+    return holds_hubs or any(os.path.lexists(path / marker) for marker in _PRIVATE_MARKERS)

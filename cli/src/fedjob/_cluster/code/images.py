@@ -31,6 +31,7 @@ _TORCH: Final = """
     mpmath networkx numba_cuda nvidia opacus opt_einsum peft psutil regex scipy sentencepiece setuptools shellingham
     sympy timm tokenizers tomlkit torch torchgen torchvision tqdm transformers triton truststore typer
 """
+"""Modules that the image ``client-torch`` has in addition."""
 _AGGREGATOR: Final = """
     aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs cffi click cryptography cyclopts
     docstring_parser fastapi fedjob_aggregator fedjob_protocol filelock frozenlist h11 httptools idna jinja2 llvmlite
@@ -38,8 +39,11 @@ _AGGREGATOR: Final = """
     pydantic_core pygments pythonjsonlogger rich rich_rst starlette tenacity typing_extensions typing_inspection uvicorn
     uvloop xxhash yarl fedjob_workloads
 """
+"""Modules of the aggregator's image."""
 _ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}
+"""Submodules that need a further library."""
 _PACKAGES: Final = {"sklearn": "scikit-learn", "skimage": "scikit-image", "cv2": "opencv-python-headless"}
+"""The names for pip of common modules, which need not be installed on this machine."""
 
 
 class Image(Enum):
@@ -58,7 +62,10 @@ def library_of(module: str) -> str:
 
 def lacking(libraries: Iterable[str], *, has_torch: bool) -> list[str]:
     """Return the top-level modules that the stock image does not have."""
-    return sorted(set(libraries) - {*sys.stdlib_module_names, *_STOCK.split(), *(_TORCH.split() if has_torch else ())})
+    available = {*sys.stdlib_module_names, *_STOCK.split()}
+    if has_torch:
+        available.update(_TORCH.split())
+    return sorted(set(libraries) - available)
 
 
 def lacking_in_aggregator(libraries: Iterable[str]) -> list[str]:
@@ -67,27 +74,40 @@ def lacking_in_aggregator(libraries: Iterable[str]) -> list[str]:
 
 
 def packages_of(libraries: Iterable[str]) -> set[str]:
-    """Return the names that pip knows modules by. Ours is in no index, where a stranger could claim it."""
+    """Return the names that pip knows modules by.
+
+    Our own are left out: they are in no index, so pip could install a stranger's package of that name.
+    """
     installed = packages_distributions()
-    return {
-        _PACKAGES.get(name) or installed.get(name, [name])[0] for name in libraries if not name.startswith("fedjob")
-    }
+    packages = set()
+    for name in libraries:
+        if not name.startswith("fedjob"):
+            distributions = installed.get(name, [name])
+            packages.add(_PACKAGES.get(name) or distributions[0])
+    return packages
 
 
 def brings_code(template: Mapping[str, Any] | None, program: str = "client") -> bool:
     """Return whether a pod template changes the modules that a program finds."""
-    return any(
-        container.keys() & {"image", "command"}
-        or any(variable.get("name") == "PYTHONPATH" for variable in entries(container.get("env")))
-        or any(str(mount.get("mountPath")).startswith("/opt/") for mount in entries(container.get("volumeMounts")))
-        for container in entries(as_object(as_object(template).get("spec")).get("containers"))
-        if container.get("name") == program
-    )
+    containers = entries(as_object(as_object(template).get("spec")).get("containers"))
+    return any(_changes_modules(container) for container in containers if container.get("name") == program)
+
+
+def _changes_modules(container: Mapping[str, Any]) -> bool:
+    if "image" in container or "command" in container:
+        return True
+    if any(variable.get("name") == "PYTHONPATH" for variable in entries(container.get("env"))):
+        return True
+    # The stock images import from folders below /opt.
+    return any(str(mount.get("mountPath")).startswith("/opt/") for mount in entries(container.get("volumeMounts")))
 
 
 def stock_name(image: str | None) -> str | None:
-    """Return the name of an image if one of fedjob's for clients has it too; then it probably has no trainer."""
-    name = _name_and_tag(image or "")[0]
+    """Return an image's name without registry and tag, if a stock client image has that name.
+
+    Such an image is probably a copy of ours, and so lacks the user's trainer.
+    """
+    name, _ = _name_and_tag(image or "")
     return name if name in ("client", "client-cuda", "client-torch") else None
 
 
@@ -110,10 +130,13 @@ def default_image(cluster: Cluster, *, has_torch: bool = False, program: str = "
 
 def _kind(operator: Document, program: str, *, has_torch: bool) -> Image:
     settings = job_settings(operator)
-    key, stock = ("clientTorch", "client-torch") if has_torch else (program, program)
-    image = settings.get(key, {}).get("image", "")
+    setting = "clientTorch" if has_torch else program
+    usual_name = "client-torch" if has_torch else program
+    image = settings.get(setting, {}).get("image", "")
     name, tag = _name_and_tag(image)
-    if (image and name != stock) or brings_code(settings.get("template"), program):
+    has_other_name = bool(image) and name != usual_name
+    if has_other_name or brings_code(settings.get("template"), program):
         return Image.CUSTOM
+    # The images of a release share their tag. With another tag than the operator's, it may be anyone's build.
     operator_image = operator["spec"]["template"]["spec"]["containers"][0]["image"]
     return Image.STOCK if operator_image.endswith(f":{tag}") else Image.UNKNOWN

@@ -50,6 +50,7 @@ class _Trainer:
     entries: list[str]
     """The user's modules; for Flower they differ from `module`."""
     has_image: bool
+    """The group brings its own image or libraries, and so does not depend on the chart's default image."""
     stock_name: str | None = None
     """The name of the group's image, if a stock image has it too. It may still be the user's, with the trainer."""
 
@@ -57,7 +58,9 @@ class _Trainer:
 def archive_for(
     cluster: Cluster, job: FederatedJob, code: Code, *, is_wanted: bool, include: tuple[str, ...]
 ) -> Archive | None:
-    """Pack the trainers and the algorithm in the code. Unless it ``is_wanted``, a custom image keeps its trainer.
+    """Pack the trainers and the algorithm in the code; return ``None`` if nothing is to be sent.
+
+    ``is_wanted`` means that the user has asked for it. Otherwise, a group with a custom image keeps its trainer.
 
     Raises:
         UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
@@ -65,13 +68,15 @@ def archive_for(
     trainers = list(_trainers(job))
     algorithm = _for_aggregator(cluster, job, code, include)
     for_sites = _for_sites(job, code) if code.goes_to_sites else []
-    default = Image.CUSTOM if all(trainer.has_image for trainer in trainers) else default_image(cluster)
-    # No image has the classes of cells, and all pods must run the same algorithm.
+    needs_chart_image = not all(trainer.has_image for trainer in trainers)
+    chart_image = default_image(cluster) if needs_chart_image else Image.CUSTOM
+    # No image has the classes of notebook cells, and all pods must run the same algorithm.
     is_wanted = is_wanted or bool(code.modules or algorithm or for_sites)
     sent = [*for_sites]
     for trainer in trainers:
-        image = Image.CUSTOM if trainer.has_image else default
-        if not any(module_paths(code, module) for module in trainer.entries):
+        image = Image.CUSTOM if trainer.has_image else chart_image
+        is_in_code = any(module_paths(code, module) for module in trainer.entries)
+        if not is_in_code:
             if job.spec.code is None:
                 _report_absent(trainer, code, image)
         elif image is Image.CUSTOM and not is_wanted and not trainer.stock_name:
@@ -82,24 +87,29 @@ def archive_for(
             sent.append(trainer)
     if not sent and not algorithm:
         return None
-    is_named = any(trainer.stock_name for trainer in sent)
-    is_fallback = (default is Image.UNKNOWN or is_named) and not is_wanted
+    has_stock_name = any(trainer.stock_name for trainer in sent)
+    is_fallback = (chart_image is Image.UNKNOWN or has_stock_name) and not is_wanted
     try:
         selection = _select(job, code, sent, include, algorithm)
         content = _packed(selection)
     except UsageError as error:
-        if not is_fallback or (default is Image.STOCK and not all(trainer.has_image for trainer in sent)):
+        would_lack_trainer = chart_image is Image.STOCK and not all(trainer.has_image for trainer in sent)
+        if not is_fallback or would_lack_trainer:
             raise
         warn_unsent(error)
         return None
-    plain = [trainer for trainer in sent if not trainer.has_image]
-    needs = selection if plain == sent and not algorithm else _select(job, code, plain, include)
-    has_torch = "torch" in _libraries(needs, ImportCertainty.OPTIONAL)
-    _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
+    # Only the imports of groups on the chart's image can be checked, so their files are selected separately.
+    on_chart_image = [trainer for trainer in sent if not trainer.has_image]
+    is_same_selection = on_chart_image == sent and not algorithm
+    checked = selection if is_same_selection else _select(job, code, on_chart_image, include)
+    has_torch = "torch" in _libraries(checked, ImportCertainty.OPTIONAL)
+    if has_torch and chart_image is Image.STOCK:
+        chart_image = default_image(cluster, has_torch=True)
+    _check_libraries(checked, chart_image)
     _warn_without_torch(job, code, sent, include)
     _describe(selection, code, len(content), has_sites=bool(for_sites))
     if is_fallback:
-        whose = "group's" if is_named else "chart's"
+        whose = "group's" if has_stock_name else "chart's"
         inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")
     groups = list(dict.fromkeys(trainer.group for trainer in sent))
     fields = {
@@ -108,7 +118,8 @@ def archive_for(
         "fallback": is_fallback,
     }
     names = [group.trainer or "" for group in job.spec.client_groups if group.name in groups and not group.external]
-    if has_state := job.spec.client_state is None and declares_state(selection.files, names):
+    has_state = job.spec.client_state is None and declares_state(selection.files, names)
+    if has_state:
         inform("the trainer is Stateful, so each client gets a volume claim; spec.clientState changes that")
     return Archive(content, sorted(selection.files), fields, has_state)
 
@@ -148,7 +159,11 @@ def _for_sites(job: FederatedJob, code: Code) -> list[_Trainer]:
 
 
 def _without_sites(job: FederatedJob, groups: list[str]) -> list[str]:
-    """Give an evaluator its group's code by the default of ``spec.code.groups``, since named sites get it too."""
+    """Return the value of ``spec.code.groups`` that keeps the code from a federation's sites.
+
+    Their group is among ``groups`` if the evaluator runs its trainer, but naming it would send the code to the sites
+    too. The default, an empty list, reaches the evaluator and all groups of pods, so all of those must be meant.
+    """
     if (sites := federation_group(job.spec)) is None or sites.name not in groups:
         return groups
     if any(runs_own_code(job.spec, group) and group.name not in groups for group in job.spec.client_groups):
@@ -167,12 +182,17 @@ def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tu
     if (module := module_of(job.spec.strategy.name)) is None:
         return []
     modules = [module] if module_paths(code, module) else []
-    if brings_code(job.spec.aggregator.template, "aggregator") or (job.spec.code and not modules):
+    has_own_image = brings_code(job.spec.aggregator.template, "aggregator")
+    may_be_in_stored_code = job.spec.code is not None and not modules
+    if has_own_image or may_be_in_stored_code:
         return modules
-    if missing := lacking_in_aggregator(_libraries(_select(job, code, [], include, [module]), ImportCertainty.CERTAIN)):
+    selection = _select(job, code, trainers=[], include=include, more=[module])
+    if missing := lacking_in_aggregator(_libraries(selection, ImportCertainty.CERTAIN)):
         problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
-        advice = "Import what only sites need inside `contribute`, and keep the trainer in another file"
-        advice = advice if modules else f"Put {module} into {code.folder}"
+        if modules:
+            advice = "Import what only sites need inside `contribute`, and keep the trainer in another file"
+        else:
+            advice = f"Put {module} into {code.folder}"
         remedy = f"{advice}; or name an image that has it in spec.aggregator.template."
         image = default_image(cluster, program="aggregator")
         if image is Image.STOCK:
@@ -183,9 +203,11 @@ def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tu
 
 
 def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
+    """Yield the user's classes that pods run, for each group."""
     spec = job.spec
     apps = [spec.model.parameters.get(name) for name in ("clientapp", "serverapp")]
     for index, group in enumerate(spec.client_groups):
+        # The evaluator and the model servers run the first group's trainer, even if its clients are external.
         is_evaluated = index == 0 and (needs_evaluator(job) or spec.serve.replicas > 0)
         if group.trainer and (group.external is None or is_evaluated):
             has_code = brings_code(spec.evaluation.template if group.external else group.template)
@@ -194,12 +216,14 @@ def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
             entries = entry_modules(group.trainer, apps)
             yield _Trainer(group.name, group.trainer.partition(":")[0], entries, has_image, name)
         if (module := module_of(spec.strategy.name)) and traits(spec).has_site_code and group.external is None:
-            yield _Trainer(group.name, module, [module], bool(group.image) or brings_code(group.template))
+            has_image = bool(group.image) or brings_code(group.template)
+            yield _Trainer(group.name, module, entries=[module], has_image=has_image)
 
 
 def _select(
     job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...], more: Iterable[str] = ()
 ) -> Selection:
+    """Return the files that some trainers, and ``more`` modules, need."""
     spec = job.spec
     modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries)]
     sources = filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups)))
@@ -210,6 +234,7 @@ def _select(
 
 
 def _texts(value: object) -> Iterator[str]:
+    """Yield all strings among the values of nested lists and dictionaries."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, list | dict):
@@ -218,11 +243,12 @@ def _texts(value: object) -> Iterator[str]:
 
 
 def _libraries(selection: Selection, least: ImportCertainty) -> set[str]:
+    """Return the libraries that the selected files import with at least this certainty."""
     return {library_of(name) for name, need in selection.libraries.items() if need >= least}
 
 
 def _recipe(libraries: set[str], copies: Iterable[str] = ()) -> str:
-    """Return the remedy that needs an image."""
+    """Return advice with a Dockerfile that installs the missing libraries, and has the files in ``copies``."""
     has_torch = "torch" in libraries
     lines = dockerfile(packages_of(lacking(libraries, has_torch=has_torch)), copies, has_torch=has_torch)
     where = "as `image` of the client groups" if copies else f"with {option('--image', 'NAME')}"
@@ -255,8 +281,8 @@ def _check_libraries(selection: Selection, image: Image) -> None:
 
 def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> None:
     for trainer in trainers:
-        is_without = trainer.stock_name in ("client", "client-cuda")
-        if is_without and "torch" in _libraries(_select(job, code, [trainer], include), ImportCertainty.LIKELY):
+        lacks_torch = trainer.stock_name in ("client", "client-cuda")
+        if lacks_torch and "torch" in _libraries(_select(job, code, [trainer], include), ImportCertainty.LIKELY):
             problem = f"group {trainer.group} imports torch, which the stock image {trainer.stock_name} lacks"
             warn(f"warning: {problem}, so the job may fail; name client-torch, or no image")
 

@@ -1,7 +1,9 @@
 """Select the files to send with a job by following its trainer's imports, without running any of them.
 
 So the size of the folder around the trainer does not matter. The *need* of a file says how surely it is imported. A
-*spare* file, such as another module of a package, may be left out silently; leaving out any other is an error.
+*spare* file, such as another module of a package, may be left out silently; leaving out any other is an error. A *cell*
+is a module that was generated from a notebook and is not on disk. *Settings* are small files such as YAML, which are
+sent if a string in the code or the manifest names them.
 """
 
 import os
@@ -16,7 +18,7 @@ from fedjob._observer import option
 from fedjob_protocol._user_code.archive import MAX_UNPACKED_BYTES
 from fedjob_protocol._user_code.imports import ImportCertainty, references
 
-_NEEDED = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
+_WORTH_A_WARNING = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
 
 
 def module_paths(code: Code, name: str) -> list[Path]:
@@ -31,7 +33,8 @@ def module_paths(code: Code, name: str) -> list[Path]:
             paths.append(place / "__init__.py")
         elif (file := place.with_name(f"{part}.py")).is_file():
             return [*paths, file]
-    return [*paths, place] if place.is_dir() and any(place.glob("*.py")) else paths
+    has_modules = place.is_dir() and any(place.glob("*.py"))
+    return [*paths, place] if has_modules else paths
 
 
 class Selection:
@@ -63,11 +66,11 @@ class Selection:
         self.libraries: dict[str, ImportCertainty] = {}
         """Imported names that are not the user's."""
         self._code = code
-        self._given = set(texts)
-        self._texts = set(self._given)
+        self._manifest_texts = set(texts)
+        self._texts = set(self._manifest_texts)
         self._rules = Exclusions(code.folder, [(code.folder / path).resolve() for path in data])
         self._needs: dict[Path, ImportCertainty] = {}
-        self._named = {code.folder / pattern for pattern in include}
+        self._exact_includes = {code.folder / pattern for pattern in include}
         self._included = {path for pattern in include for path in _matches(code.folder, pattern)}
         self._queue = [(path, ImportCertainty.SPARE) for path in sorted(self._included)]
         for module in modules:
@@ -76,8 +79,11 @@ class Selection:
             self._visit(*self._queue.pop())
         names = {part for text in self._texts for part in text.split("/")}
         self._add_settings(code.folder, names)
+        file_names = names - {""}  # a folder that is left out ends in a slash, so its last part is empty
         self.missed = [
-            name for name, why in self.left_out.items() if name.rpartition("/")[2] in names - {""} and why in _NEEDED
+            name
+            for name, why in self.left_out.items()
+            if name.rpartition("/")[2] in file_names and why in _WORTH_A_WARNING
         ]
         """Files that are left out although the code names them."""
 
@@ -91,7 +97,8 @@ class Selection:
             self.libraries[name] = max(need, self.libraries.get(name, need))
 
     def _visit(self, path: Path, need: ImportCertainty) -> None:
-        if self._needs.get(path, -1) >= need:
+        """Add a file, and queue its imports. It is visited again if it turns out to be needed more surely."""
+        if path in self._needs and self._needs[path] >= need:
             return
         self._needs[path] = need
         name = self._name(path)
@@ -102,42 +109,54 @@ class Selection:
                 ]
             return
         self._add(path, need)
-        if path.suffix != ".py" or name not in self.files:
-            return
+        if path.suffix == ".py" and name in self.files:
+            self._follow_imports(path, need)
+
+    def _follow_imports(self, path: Path, need: ImportCertainty) -> None:
+        name = self._name(path)
+        is_needed = need is not ImportCertainty.SPARE
         try:
             source = references(self.files[name], name)
         except (SyntaxError, ValueError) as error:
-            if need is ImportCertainty.SPARE:
+            if not is_needed:
                 return
             raise UsageError(f"{path} is not valid Python: {error}") from None
-        self._texts |= source.texts if need else set()
-        if path.parent != self._code.folder and (need or path.name == "__init__.py"):
+        if is_needed:
+            self._texts |= source.texts
+        is_in_package = path.parent != self._code.folder
+        if is_in_package and (is_needed or path.name == "__init__.py"):
             self._queue.append((path.parent, ImportCertainty.SPARE))
         for module, import_need in source.imports:
             self._import(module, min(need, import_need))
-        for text in source.texts | self._given if source.computes_imports else ():
-            if match := re.fullmatch(r"(\w{1,60}(?:\.\w{1,60}){0,9})(\.|:\w+)?", text):
-                self._import(match[1], ImportCertainty.SPARE)
+        if source.computes_imports:  # as by import_module(name), so any string like "nets.small:Net" may be a module
+            for text in source.texts | self._manifest_texts:
+                if match := re.fullmatch(r"(\w{1,60}(?:\.\w{1,60}){0,9})(\.|:\w+)?", text):
+                    self._import(match[1], ImportCertainty.SPARE)
 
     def _add(self, path: Path, need: ImportCertainty) -> None:
+        """Read a file into the selection, unless its path or its content speaks against that."""
         name = self._name(path)
         if name in self.sizes:
             return
         cell = self._code.modules.get(name)
-        is_named = path in self._named
+        is_named = path in self._exact_includes
         if cell is None and not (path.is_file() and name.isprintable()):
             return
-        is_free = cell is not None or (is_named and not self._rules.is_private(path))
-        why = None if is_free else self._rules.reason(path)
+        is_exempt = cell is not None or (is_named and not self._rules.is_private(path))
+        why = None if is_exempt else self._rules.reason(path)
         line = None
-        if why is None or (path in self._included and why not in NAMED_ONLY):
+        is_overridden = path in self._included and why not in NAMED_ONLY
+        if why is None or is_overridden:
             size = path.stat().st_size if cell is None else len(cell)
             if size + sum(self.sizes.values()) > MAX_UNPACKED_BYTES:
                 self.sizes[name] = size
                 return
             content = path.read_bytes() if cell is None else cell.encode()
-            why = Why.FEDERATION if is_invitation(path, content) else Why.SECRET
-            if why is Why.SECRET and (is_named or (line := secret_line(path, content)) is None):
+            if is_invitation(path, content):
+                why = Why.FEDERATION
+            elif not is_named and (line := secret_line(path, content)) is not None:
+                why = Why.SECRET
+            else:
                 self.files[name] = content
                 self.sizes[name] = size
                 return
@@ -164,7 +183,9 @@ class Selection:
                     self._add(path, ImportCertainty.SPARE)
                 else:
                     self.left_out[name] = why or Why.UNUSED
-            elif (is_wanted and not path.is_symlink()) or any(file.startswith(f"{name}/") for file in self.sizes):
+                continue
+            has_selected_files = any(file.startswith(f"{name}/") for file in self.sizes)
+            if has_selected_files or (is_wanted and not path.is_symlink()):
                 self._add_settings(path, names)
             else:
                 self.left_out[f"{name}/"] = why or Why.UNUSED

@@ -20,21 +20,25 @@ def declares_state(files: Mapping[str, bytes], trainers: Iterable[str]) -> bool:
                     classes.setdefault(node.name, []).append(node)
                 elif isinstance(node, ast.alias) and node.asname:
                     aliases[node.asname] = node.name
-    names = [name.partition(":")[2] for name in trainers]
-    seen = set()
+    # Follow the trainers to all their base classes. Only bare names are compared, without their modules.
+    pending = [trainer.partition(":")[2] for trainer in trainers]
+    ancestors = set()
     keeps_something = False
-    while names:
-        if (name := names.pop().rpartition(".")[2]) not in seen:
-            seen.add(name)
-            names += [
-                aliases.get(name, name),
-                *(ast.unparse(base) for definition in classes.get(name, ()) for base in definition.bases),
-            ]
-            keeps_something |= any(map(_keeps_something, classes.get(name, ())))
-    return keeps_something and "Stateful" in seen and "Stateful" not in classes
+    while pending:
+        name = pending.pop().rpartition(".")[2]
+        if name in ancestors:
+            continue
+        ancestors.add(name)
+        pending.append(aliases.get(name, name))
+        for definition in classes.get(name, ()):
+            pending += [ast.unparse(base) for base in definition.bases]
+            keeps_something |= _keeps_something(definition)
+    is_stateful = "Stateful" in ancestors and "Stateful" not in classes  # a user's class of that name is not ours
+    return is_stateful and keeps_something
 
 
 def _keeps_something(kind: ast.ClassDef) -> bool:
+    """Return whether a class has a ``state_dict`` that may return more than ``{}``."""
     methods = [node for node in kind.body if isinstance(node, ast.FunctionDef) and node.name == "state_dict"]
     returns = [node for method in methods for node in ast.walk(method) if isinstance(node, ast.Return)]
     return any(ast.unparse(node) != "return {}" for node in returns)
