@@ -130,14 +130,14 @@ class JobFile:
 
     async def find_origin(self, action: FindOrigin) -> OriginSeen:
         """Look for the checkpoint in the newest run of another job."""
-        ask = action.ask
-        newest = await asyncio.to_thread(self._newest, ask.name)
+        source = action.ask
+        newest = await asyncio.to_thread(self._newest, source.name)
         if newest is None:
             searched = " and ".join(dict.fromkeys(map(str, self._among)))
-            message = f"there is no run of {ask.name} in {searched}; run that job first, or use another one"
+            message = f"there is no run of {source.name} in {searched}; run that job first, or use another one"
             return OriginSeen(attempt=action.attempt, message=message, is_final=True)
         folder, other = newest
-        search = choose_checkpoint(ask, other, attempt=action.attempt)
+        search = choose_checkpoint(source, other, attempt=action.attempt)
         if search.origin is None:
             return search
         path = folder / leader_folder(other) / checkpoint_name(search.origin.round)
@@ -156,11 +156,16 @@ class JobFile:
                 continue  # not a run, or one from another version
             if job.metadata.name == name:
                 runs.append((folder, job))
-        return max(runs, key=lambda run: (str(run[1].metadata.creation_timestamp), str(run[0])), default=None)
+
+        def creation_order(run: tuple[Path, FederatedJob]) -> tuple[str, str]:
+            run_folder, run_job = run
+            return str(run_job.metadata.creation_timestamp), str(run_folder)
+
+        return max(runs, key=creation_order, default=None)
 
 
 ProcessKey = tuple[PodRole, int, int]
-"""Role, index and ordinal of a process."""
+"""Role, index and ordinal of a process. The ordinal counts the earlier processes with this role and index."""
 Process = asyncio.subprocess.Process | Forked
 
 
@@ -194,11 +199,11 @@ class LocalSettings:
     listening: socket.socket | None = None
     """Socket of the first aggregator; others use the next ports. Default: free ports of 127.0.0.1."""
     sessions: tuple[str, ...] | None = None
-    """Additional flags of an aggregator that accepts training sessions, with which any client may register."""
+    """Under ``fedjob server``: the flags that let the aggregator accept training sessions, and any client."""
     members_folder: Path | None = None
     """Folder in which the first aggregator keeps the registered clients; ``None``: its own."""
     address: tuple[str, int] = ("127.0.0.1", 0)
-    """Taken from `listening`. If a process cannot inherit that, it is closed, and each aggregator binds this."""
+    """Host and port of `listening`. Where a process cannot inherit that socket, the aggregator binds them itself."""
 
     def __post_init__(self) -> None:
         if self.listening and self.listening.fileno() >= 0:
@@ -212,9 +217,9 @@ class LocalPods:
         self._settings = settings
         self._clock = clock
         self._children: dict[ProcessKey, _Child] = {}
-        self._slots: dict[ProcessKey, tuple[int, int]] = {}
+        self._gpu_slots: dict[ProcessKey, tuple[int, int]] = {}
         """The first slot among the machine's GPUs, and their number, of each client that starts or runs."""
-        self._has_libraries = False
+        self._has_preloaded = False
         self.on_event: Callable[[], None] = lambda: None
         """Called whenever a process becomes ready or ends."""
 
@@ -230,8 +235,9 @@ class LocalPods:
         try:
             process = await self._spawn(job, action)
         except OSError as error:
-            self._slots.pop(key, None)
-            raise CallError(f"cannot start {_title(action.role, action.index)}: {error.strerror or error}") from error
+            self._gpu_slots.pop(key, None)
+            name = _program_name(action.role, action.index)
+            raise CallError(f"cannot start {name}: {error.strerror or error}") from error
         view = PodView(
             role=action.role,
             index=action.index,
@@ -288,8 +294,9 @@ class LocalPods:
             "PYTHONUNBUFFERED": "1",
             **extra,
         }
-        listening = settings.listening if (action.role, action.index) == (PodRole.AGGREGATOR, 0) else None
-        if listening and not IS_UNIX:
+        is_first_aggregator = action.role is PodRole.AGGREGATOR and action.index == 0
+        listening = settings.listening if is_first_aggregator else None
+        if listening and not IS_UNIX:  # the child cannot inherit the socket, so free the address for it
             listening.close()
             listening = None
         with self._log(action.role, action.index).open("ab") as errors:
@@ -306,28 +313,31 @@ class LocalPods:
                     **DETACHED,
                 )
             invocation = Invocation(
-                name=_title(action.role, action.index),
+                name=_program_name(action.role, action.index),
                 module=module,
                 arguments=arguments,
                 environment=environment,
                 folder=settings.trainer_path,
             )
-            if action.role is not PodRole.AGGREGATOR and not self._has_libraries:
+            if action.role is not PodRole.AGGREGATOR and not self._has_preloaded:
                 for folder in (settings.code_path or settings.trainer_path).split(os.pathsep):
                     settings.forks.load(trainer_libraries(job, Path(folder)))  # the aggregator needs none
-                self._has_libraries = True
+                self._has_preloaded = True
             return await settings.forks.start(invocation, errors, listening)
 
     def _command(self, job: FederatedJob, action: CreatePod) -> tuple[str, list[str], dict[str, str]]:
         """Return module, arguments and additional environment of a program."""
         settings = self._settings
+        host, port = settings.address
         if action.role is PodRole.AGGREGATOR:
-            folder = str(settings.folder / _title(action.role, action.index))
+            folder = str(settings.folder / _program_name(action.role, action.index))
             replica = ["--replica", replica_name(action.index)] if job.spec.aggregator.replicas > 1 else []
-            host, port = settings.address
-            address = ["--host", host, "--port", str(port and port + action.index), "--dir", folder]
-            members = settings.members_folder if action.index == 0 else None
-            flags = [*(settings.sessions or ()), *(["--members-dir", str(members)] if members else [])]
+            if port:  # 0 lets each aggregator choose a free one
+                port += action.index
+            address = ["--host", host, "--port", str(port), "--dir", folder]
+            flags = list(settings.sessions or ())
+            if action.index == 0 and settings.members_folder:
+                flags += ["--members-dir", str(settings.members_folder)]
             if has_tls(job.spec) and not ipaddress.ip_address(host).is_loopback:  # all others listen on loopback
                 flags.append(REQUIRE_TLS_OPTION)
             algorithm_environment = algorithm_variables(job, settings.code_path or settings.trainer_path)
@@ -348,26 +358,33 @@ class LocalPods:
             **ledger_variables(job),
             **self._take_gpus(job, action),
         }
-        return "fedjob_client", ["--host", loopback_for(settings.address[0]), "--port", "0"], extra
+        return "fedjob_client", ["--host", loopback_for(host), "--port", "0"], extra
 
     def _take_gpus(self, job: FederatedJob, action: CreatePod) -> dict[str, str]:
-        """Give a client the first free slots. It finds its GPUs itself, so that none is hidden or renumbered."""
-        if action.role is not PodRole.CLIENT or (group := client_group(job, action.index)).device is Device.CPU:
+        """Reserve the first free slots for a client, and return the variables that tell it so.
+
+        A slot is a number from which the client picks one of the machine's GPUs, so none is hidden or renumbered.
+        """
+        if action.role is not PodRole.CLIENT:
+            return {}
+        group = client_group(job, action.index)
+        if group.device is Device.CPU:
             return {}
         key = (action.role, action.index, action.ordinal)
         count = max(group.gpus, 1)
-        self._slots.pop(key, None)
-        slot = free_slot(dict(self._slots.values()), count)
-        self._slots[key] = slot, count
+        self._gpu_slots.pop(key, None)
+        slot = free_slot(dict(self._gpu_slots.values()), count)
+        self._gpu_slots[key] = slot, count
         return {SLOT_VARIABLE: str(slot), **gpus_variable(group.gpus)}
 
     def _registration(self, job: FederatedJob) -> dict[str, str]:
         """Return the aggregator's environment for clients that register themselves: groups and tokens."""
-        groups = None if self._settings.sessions is not None else external_groups(job)
+        accepts_any_client = self._settings.sessions is not None
+        groups = None if accepts_any_client else external_groups(job)
         if groups is None:
             return {}
         listed = as_variables(EXTERNAL_GROUPS_VARIABLE, groups.model_dump_json(by_alias=True))
-        if federation_of(job.spec):  # its tokens are derived
+        if federation_of(job.spec):  # the tokens of its sites are derived from the job's key
             return listed
         token = self._settings.environment.get(REGISTRATION_TOKEN_VARIABLE, "")
         folder = str(Path(self._settings.environment.get(MEMBER_TOKENS_VARIABLE, "")).resolve())
@@ -376,10 +393,11 @@ class LocalPods:
         return listed | tokens
 
     def _termination_log(self, key: ProcessKey) -> Path:
-        return self._settings.folder / "run" / "{}-{}-{}.termination".format(*key)
+        role, index, ordinal = key
+        return self._settings.folder / "run" / f"{role}-{index}-{ordinal}.termination"
 
     def _log(self, role: PodRole, index: int) -> Path:
-        return self._settings.folder / "logs" / f"{_title(role, index)}.log"
+        return self._settings.folder / "logs" / f"{_program_name(role, index)}.log"
 
     async def _watch(self, child: _Child) -> None:
         """Follow a process from its announcement to its end."""
@@ -394,7 +412,7 @@ class LocalPods:
                 break
             self._read_line(child, line)
         code = await child.process.wait()
-        self._slots.pop(child.key, None)
+        self._gpu_slots.pop(child.key, None)
         if child.view.phase is PodPhase.STOPPING:
             self._remove(child)  # here, too, since `delete` may have been cancelled
         else:
@@ -440,8 +458,11 @@ class LocalPods:
         termination = b""
         with suppress(OSError):
             termination = self._termination_log(key).read_bytes()
-        end = Cause.with_code(code if code >= 0 else 128 - code)
-        return Cause.reported(termination) or end.during(termination.decode(errors="replace"))
+        shell_code = code if code >= 0 else 128 - code  # for signal n, Python has -n and a shell 128 + n
+        end = Cause.with_code(shell_code)
+        if reported := Cause.reported(termination):
+            return reported
+        return end.during(termination.decode(errors="replace"))  # adds the client that was at work, if it had several
 
 
 def _initial_model_file(job: FederatedJob) -> str | None:
@@ -459,8 +480,10 @@ def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
         *(group.trainer or "" for group in job.spec.client_groups),
     }
     libraries = set[str]()
-    for package in {re.split("[.:]", reference)[0] for reference in references} - {""}:
-        for file in islice(chain([folder / f"{package}.py"], (folder / package).rglob("*.py")), MAX_TRAINER_FILES):
+    packages = {re.split("[.:]", reference)[0] for reference in references} - {""}  # of package.module:Class
+    for package in packages:
+        files = chain([folder / f"{package}.py"], (folder / package).rglob("*.py"))
+        for file in islice(files, MAX_TRAINER_FILES):
             with suppress(OSError, UnicodeDecodeError):
                 libraries |= {*TRAINER_LIBRARY.findall(file.read_text(encoding="utf-8"))}
     return sorted(libraries)
@@ -468,15 +491,15 @@ def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
 
 def leader_folder(job: FederatedJob) -> str:
     """Return the folder of the current or last leading aggregator in the folder of a run."""
-    return _title(PodRole.AGGREGATOR, leading_index(job))
+    return _program_name(PodRole.AGGREGATOR, leading_index(job))
 
 
 def aggregator_folders(job: FederatedJob) -> list[str]:
     """Return the folders of all aggregators in the folder of a run."""
-    return [_title(PodRole.AGGREGATOR, index) for index in range(job.spec.aggregator.replicas)]
+    return [_program_name(PodRole.AGGREGATOR, index) for index in range(job.spec.aggregator.replicas)]
 
 
-def _title(role: PodRole, index: int) -> str:
+def _program_name(role: PodRole, index: int) -> str:
     """Return the name of a program and its log, and of an aggregator's folder in the folder of a run."""
     return f"{role}-{index}" if index or role is PodRole.CLIENT else str(role)
 

@@ -1,6 +1,6 @@
 """Prometheus metrics of the operator, served on a separate port.
 
-Only the metrics of unfinished jobs have a job's name as a label, and disappear with its end.
+A metric with a job's name as a label disappears when that job ends; that of its GPUs, when it holds none any more.
 """
 
 from collections import Counter as Tally
@@ -73,14 +73,14 @@ class OperatorMetrics(Collector):
             for state in PodPhase:
                 pods.add_metric([role.value, state.value], states[role, state])
         yield pods
-        yield from _by_name(list(self.jobs()))
+        yield from _per_job_metrics(list(self.jobs()))
         leading = int(self.is_leading())
         yield GaugeMetricFamily("fedjob_leading", "1 if this operator runs the jobs, otherwise 0.", value=leading)
 
 
-def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
+def _per_job_metrics(all_jobs: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
     """Yield the metrics of unfinished jobs, and the GPUs that finished ones still hold."""
-    jobs = [job for job in every if not is_finished(job.status)]
+    unfinished = [job for job in all_jobs if not is_finished(job.status)]
     labels = ["namespace", "job_name"]  # Prometheus itself uses the label "job"
     info = GaugeMetricFamily(
         "fedjob_job_info", "Always 1; phase and reason are labels.", labels=[*labels, "phase", "reason"]
@@ -88,18 +88,18 @@ def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
     metric = GaugeMetricFamily(
         "fedjob_job_metric", "Metrics of the newest evaluated model.", labels=[*labels, "metric"]
     )
-    for job in jobs:
+    for job in unfinished:
         meta = job.metadata
         status = job.status
-        values = [meta.namespace, meta.name]
-        info.add_metric([*values, status.phase, status.reason or ""], 1)
+        label_values = [meta.namespace, meta.name]
+        info.add_metric([*label_values, status.phase, status.reason or ""], 1)
         for item in status.metrics[:MAX_JOB_METRICS]:
-            metric.add_metric([*values, item.name], item.value)
+            metric.add_metric([*label_values, item.name], item.value)
     yield from (info, metric)
 
     def gauge(name: str, meaning: str, value: Callable[[FederatedJob], float]) -> GaugeMetricFamily:
         family = GaugeMetricFamily(f"fedjob_job_{name}", meaning, labels=labels)
-        for job in jobs:
+        for job in unfinished:
             family.add_metric([job.metadata.namespace, job.metadata.name], value(job))
         return family
 
@@ -108,7 +108,7 @@ def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
     yield gauge("clients_ready", "Clients of the job that are ready to train.", lambda job: job.status.clients.ready)
     yield gauge("clients", "Clients in the job's spec.", lambda job: job.status.clients.desired)
     held = gauge("gpus_held", "GPUs of the job's scheduled pods.", lambda job: (job.status.gpus or Gpus()).held)
-    for job in every:
+    for job in all_jobs:
         if is_finished(job.status) and job.status.gpus and job.status.gpus.held:
             held.add_metric([job.metadata.namespace, job.metadata.name], job.status.gpus.held)
     yield held
@@ -119,6 +119,7 @@ def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
 
 
 def _last_round_time(job: FederatedJob) -> float:
-    last = next((row.committed_at for row in reversed(job.status.recent_rounds)), None)
-    last = last or job.metadata.creation_timestamp
+    rounds = job.status.recent_rounds
+    committed_at = rounds[-1].committed_at if rounds else None
+    last = committed_at or job.metadata.creation_timestamp
     return last.timestamp() if last else 0.0

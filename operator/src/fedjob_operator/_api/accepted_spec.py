@@ -75,6 +75,7 @@ class _Merge:
     """Collects the paths of the edits that are left out."""
 
     def value(self, path: str, accepted: Any, edited: Any) -> Any:
+        """Return the value in effect at a path. Sections and groups are compared field by field; templates as one."""
         if accepted == edited:
             return accepted
         if self._is_allowed(path, accepted, edited):
@@ -90,8 +91,10 @@ class _Merge:
         if _UNTIL_THE_END.fullmatch(path):
             return not self.is_finished
         if WHILE_SUSPENDED.fullmatch(path):
-            # An edit that the API server can see has passed during a suspension, even if no operator saw that.
-            return self.may_change_pods or not _only_swaps_keys(accepted, edited)
+            # The API server refuses a visible edit unless the job is suspended. So if there is one, the job was
+            # suspended at that time, even if no operator saw that.
+            is_visible_to_server = not _only_swaps_keys(accepted, edited)
+            return self.may_change_pods or is_visible_to_server
         return ALWAYS.fullmatch(path) is not None
 
     def _fields(self, path: str, accepted: Document, edited: Document) -> Document:

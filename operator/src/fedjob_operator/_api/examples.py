@@ -20,24 +20,34 @@ MAX_NAMES_BYTES: Final = 64 << 10
 
 def job_traits(job: FederatedJob) -> ModelTraits:
     """Return the traits of a job's model; the defaults if any group has a custom trainer."""
-    return model_traits(None if any(group.trainer for group in job.spec.client_groups) else job.spec.model.name)
+    has_custom_trainer = any(group.trainer for group in job.spec.client_groups)
+    return model_traits(None if has_custom_trainer else job.spec.model.name)
 
 
 def examples_kind(job: FederatedJob) -> str | None:
     """Return ``images`` or ``texts`` if the job has them. With a custom trainer, only the survey tells."""
-    return job_traits(job).data_set or (job.status.survey.data_set if job.status.survey else None)
+    if data_set := job_traits(job).data_set:
+        return data_set
+    return job.status.survey.data_set if job.status.survey else None
 
 
 def class_names(sites: Sequence[SurveyedSite]) -> dict[str, str]:
     """Return the name of each class by its key, as the first site that has it spells it."""
+    # In reverse, so that earlier sites overwrite later ones.
     return {level.key: level.name for site in reversed(sites) for level in site.summary.outcome.levels}
 
 
 def spelt_classes(job: FederatedJob, sites: Sequence[SurveyedSite]) -> dict[str, str]:
-    """Return the names of classes by their keys. A private survey has only keys, but then the manifest lists them."""
+    """Return the names of classes by their keys: as the sites spell them, or else as the manifest lists them.
+
+    In a job with privacy, the survey has only the keys, and the manifest is the only source.
+    """
     listed = job.spec.data.parameters.get("classes") if job.spec.data else None
-    declared = {value_key(name): name for name in listed if isinstance(name, str)} if isinstance(listed, list) else {}
-    return declared | {key: name for key, name in class_names(sites).items() if name != key}
+    from_manifest: dict[str, str] = {}
+    if isinstance(listed, list):
+        from_manifest = {value_key(name): name for name in listed if isinstance(name, str)}
+    from_sites = {key: name for key, name in class_names(sites).items() if name != key}
+    return from_manifest | from_sites
 
 
 def survey_facts(sites: Sequence[SurveyedSite]) -> dict[str, Any]:

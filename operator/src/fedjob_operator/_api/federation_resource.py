@@ -180,7 +180,7 @@ class FederationStatus(Answer):
 
     def condition(self, kind: str) -> FederationCondition | None:
         """Return the condition of a type."""
-        return next((each for each in self.conditions if each.type == kind), None)
+        return next((condition for condition in self.conditions if condition.type == kind), None)
 
 
 class Federation(Message):

@@ -9,9 +9,10 @@ from typing import Final
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import ObjectiveMode
 
-_USUAL_MODES: Final = dict.fromkeys(("accuracy", "auc", "r2"), ObjectiveMode.MAX) | dict.fromkeys(
-    ("loss", "mae", "mse", "rmse"), ObjectiveMode.MIN
-)
+_USUAL_MODES: Final = {
+    **dict.fromkeys(("accuracy", "auc", "r2"), ObjectiveMode.MAX),
+    **dict.fromkeys(("loss", "mae", "mse", "rmse"), ObjectiveMode.MIN),
+}
 
 
 def reversed_objective(spec: FederatedJobSpec) -> str | None:

@@ -71,7 +71,7 @@ class Problem:
 
 def problems_of(error: ValidationError, model: type[BaseModel]) -> list[Problem]:
     """Return the problems in an error of ``model.model_validate``, in the order of the model's fields."""
-    return [_problem(details, model) for details in error.errors(include_url=False) if not _is_echo(details)]
+    return [_problem(details, model) for details in error.errors(include_url=False) if not _is_follow_up(details)]
 
 
 def path_of(location: Iterable[int | str]) -> str:
@@ -102,12 +102,13 @@ def not_built_in(path: str, name: str, known: Collection[str]) -> Problem:
 def nearest(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str | None:
     """Return the most similar known name: ``learningRate`` for ``learning-rate`` or ``lr``."""
     words = list(known)
-    initials = {"".join(re.findall(r"^[a-z]|[A-Z]", word)).lower(): word for word in words}
-    if len(name) > 1 and name.lower() in initials:
-        return initials[name.lower()]
-    lower = {word.lower(): word for word in words}
-    near = difflib.get_close_matches(re.sub(r"[-_]", "", name.lower()), lower, n=1, cutoff=cutoff)
-    return lower[near[0]] if near else None
+    by_initials = {"".join(re.findall(r"^[a-z]|[A-Z]", word)).lower(): word for word in words}
+    if len(name) > 1 and name.lower() in by_initials:
+        return by_initials[name.lower()]
+    by_lower_case = {word.lower(): word for word in words}
+    without_separators = re.sub(r"[-_]", "", name.lower())
+    matches = difflib.get_close_matches(without_separators, by_lower_case, n=1, cutoff=cutoff)
+    return by_lower_case[matches[0]] if matches else None
 
 
 def nearest_field(name: str, model: type[BaseModel], path: str) -> str | None:
@@ -138,7 +139,7 @@ def show(value: object) -> str:
     return text if len(text) <= _LONGEST_SHOWN else f"{text[:_LONGEST_SHOWN]}…"
 
 
-def _is_echo(details: ErrorDetails) -> bool:
+def _is_follow_up(details: ErrorDetails) -> bool:
     """Return whether a list is too short only because invalid items, which have errors of their own, do not count."""
     return details["type"] == "too_short" and len(details["input"]) >= details["ctx"]["min_length"]
 
@@ -157,14 +158,15 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
 
 def _message(details: ErrorDetails) -> str:
     kind = details["type"]
-    seen = show(details["input"])
+    shown = show(details["input"])
     context = details.get("ctx", {})
     if kind == "missing":
         return "missing"
     if kind in _TYPES:
-        return f"is empty, not {_TYPES[kind]}" if details["input"] is None else f"{seen} is not {_TYPES[kind]}"
+        return f"is empty, not {_TYPES[kind]}" if details["input"] is None else f"{shown} is not {_TYPES[kind]}"
     if kind in _BOUNDS:
-        return f"{seen} {_BOUNDS[kind]} {next(iter(context.values())):.15g}"
+        bound = next(iter(context.values()))  # the only entry, such as {"ge": 1}
+        return f"{shown} {_BOUNDS[kind]} {bound:.15g}"
     if kind in {"too_long", "string_too_long"}:
         what = "entries" if kind == "too_long" else "characters"
         return f"has more than {context['max_length']} {what}"
@@ -173,13 +175,16 @@ def _message(details: ErrorDetails) -> str:
     if kind in {"enum", "literal_error"}:
         return _not_one_of(details["input"], str(context["expected"]))
     if kind == "string_pattern_mismatch":
-        return f"{seen} must be {_PATTERNS.get(str(context['pattern']), 'of the pattern ' + str(context['pattern']))}"
+        pattern = str(context["pattern"])
+        expected = _PATTERNS.get(pattern, f"of the pattern {pattern}")
+        return f"{shown} must be {expected}"
     if kind == "finite_number":
-        return f"{seen} is not a finite number"
+        return f"{shown} is not a finite number"
     return details["msg"].removeprefix("Value error, ")
 
 
 def _not_one_of(value: object, expected: str) -> str:
+    """Return the message for an unknown choice. ``expected`` is pydantic's text, such as ``'A', 'B' or 'C'``."""
     known = [word.strip().strip("'") for word in expected.replace(" or ", ", ").split(",")]
     if len(known) == 1:
         return f"{show(value)} is not {known[0]}"

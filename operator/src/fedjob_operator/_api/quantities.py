@@ -13,8 +13,9 @@ def bytes_of(quantity: object) -> float | None:
     parts = re.fullmatch(QUANTITY_PATTERN, str(quantity))
     if parts is None:
         return None
-    number = parts[1]
-    unit = parts[3] or ""
-    if not unit.isalpha():  # none, or an exponent
+    number, _decimals, unit = parts.groups(default="")
+    if not unit.isalpha():  # no unit, or an exponent such as e6
         return float(number + unit)
-    return float(number) * float(1024 if unit.endswith("i") else 1000) ** (_PREFIXES.index(unit[0].upper()) + 1)
+    base = 1024.0 if unit.endswith("i") else 1000.0
+    power = _PREFIXES.index(unit[0].upper()) + 1
+    return float(number) * base**power

@@ -1,5 +1,8 @@
 """Values of a spec that depend on several fields: numbers of clients, their indices, weights, learning rates.
 
+The clients of a group with ``external`` are members: other organisations, the sites, run them. A report is a client's
+update in a round. Traits are what an algorithm or a model declares about itself, such as whether it trains.
+
 The operator computes the learning rate of each round and sends it with the tasks, so custom trainers have schedules
 too. Here r is the round (the first is 1), R the number of rounds, and L the spec's learningRate:
 
@@ -44,7 +47,9 @@ def group_size(group: ClientGroup) -> int:
 
 def group_capacity(group: ClientGroup) -> int:
     """Return the number of client indices reserved for a group: the most clients it will ever have."""
-    return group_size(group) if group.external is not None else max(group.max_replicas or 0, group_size(group))
+    if group.external is not None:
+        return group_size(group)
+    return max(group.max_replicas or 0, group_size(group))
 
 
 def federation_group(spec: FederatedJobSpec) -> ClientGroup | None:
@@ -109,8 +114,8 @@ def min_clients(spec: FederatedJobSpec) -> int:
 
 def min_sites(spec: FederatedJobSpec) -> int:
     """Return the fewest sites of its federation with which a job can commit rounds."""
-    others = num_clients(spec) - len(sites_of(spec))
-    return max(min_clients(spec) - others, min_reports(spec) - others, 1)
+    other_clients = num_clients(spec) - len(sites_of(spec))
+    return max(min_clients(spec) - other_clients, min_reports(spec) - other_clients, 1)
 
 
 def has_on_demand_pods(spec: FederatedJobSpec) -> bool:
@@ -129,7 +134,7 @@ def has_tls(spec: FederatedJobSpec) -> bool:
 
 
 def is_secure(spec: FederatedJobSpec) -> bool:
-    """Return whether the job has secure sums."""
+    """Return whether the job has secure aggregation."""
     return secure_aggregation(spec.privacy) is not None
 
 
@@ -159,13 +164,18 @@ def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
 
 def runs_own_code(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     """Return whether the clients of a group import a ``module:Class``: a trainer, or the job's algorithm."""
-    return bool(group.trainer or (module_of(spec.strategy.name) and traits(spec).has_site_code))
+    if group.trainer:
+        return True
+    has_custom_algorithm = bool(module_of(spec.strategy.name))
+    return has_custom_algorithm and traits(spec).has_site_code
 
 
 def built_in_parameter(strategy: Strategy, name: str, default: Any = None) -> Any:
     """Return a parameter of a built-in strategy. In one of the user's, the name may mean something else."""
-    fields = STRATEGIES[strategy.name].model_fields.values() if strategy.name in STRATEGIES else ()
-    return strategy.parameters.get(name, default) if any(field.alias == name for field in fields) else default
+    if strategy.name not in STRATEGIES:
+        return default
+    has_parameter = any(field.alias == name for field in STRATEGIES[strategy.name].model_fields.values())
+    return strategy.parameters.get(name, default) if has_parameter else default
 
 
 def is_newton(spec: FederatedJobSpec) -> bool:
@@ -186,9 +196,10 @@ def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
 def is_surveyed(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     """Return whether a group without a custom trainer reads a table, images or texts."""
     name = built_in_data(spec, group)
-    # A member may offer any file under the names images and texts; only a model that reads them makes them ours.
-    is_ours = group.external is None or built_in_model(spec).data_set == name
-    return name == TABLE or (name in SURVEYED and is_ours)
+    # A member may offer any file under the names images and texts. They mean the built-in data sets only if the model
+    # reads those.
+    is_built_in = group.external is None or built_in_model(spec).data_set == name
+    return name == TABLE or (name in SURVEYED and is_built_in)
 
 
 def data_set_name(spec: FederatedJobSpec, override: DataSpec | DataOverride | None) -> str | None:
@@ -213,7 +224,8 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
     has_shared_file = spec.data is not None and spec.data.path is not None
-    if not spec.evaluation.modes or spec.evaluation.data is not None or has_shared_file:
+    evaluator_has_data = spec.evaluation.data is not None or has_shared_file
+    if not spec.evaluation.modes or evaluator_has_data:
         return spec.evaluation.modes
     if not traits(spec).trains or is_surveyed(spec, spec.client_groups[0]):
         return (EvaluationMode.CLIENTS,)
@@ -264,16 +276,15 @@ def data_name_path(index: int, group: ClientGroup) -> str:
 def takes_mean(strategy: Strategy) -> bool:
     """Return whether a strategy computes a mean of the updates, as custom ones do, and so trusts its clients."""
     declared = traits_of(strategy.name, strategy.traits)
-    return declared.has_site_code or not declared.reads_each_site
+    compares_updates = declared.reads_each_site and not declared.has_site_code  # as the median and Krum do
+    return not compares_updates
 
 
 def update_weighting(spec: FederatedJobSpec) -> Weighting:
     """Return how the aggregator weights the updates of a round."""
-    if (
-        built_in_parameter(spec.strategy, "flowerArithmetic")
-        and built_in_parameter(spec.strategy, "byzantine") is not None
-    ):
-        return spec.strategy.weighting  # of the updates that it selects
+    follows_flower = built_in_parameter(spec.strategy, "flowerArithmetic")
+    if follows_flower and built_in_parameter(spec.strategy, "byzantine") is not None:
+        return spec.strategy.weighting  # Flower's Krum takes a weighted mean of the updates that it selects
     reads_weights = takes_mean(spec.strategy) or spec.strategy.name not in STRATEGIES
     return spec.strategy.weighting if reads_weights and traits(spec).trains else Weighting.UNIFORM
 
@@ -339,7 +350,7 @@ SCHEDULES: Final[Mapping[str, type[Schedule]]] = MappingProxyType(
 
 
 def schedule_of(given: LearningRateSchedule | None) -> Schedule:
-    """Return the schedule of a spec without `training_problems`; by default the learning rate is constant."""
+    """Return the schedule of a validated spec; by default the learning rate is constant."""
     if given is None:
         return ConstantSchedule()
     return SCHEDULES[given.name].model_validate(dict(given.parameters))

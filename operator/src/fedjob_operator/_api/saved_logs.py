@@ -23,6 +23,8 @@ PROGRAMS_PER_SECRET: Final = 50
 _ENTRY_BYTES: Final = 256
 """Room for the names and the time of an entry."""
 _MAX_UNPACKED: Final = 1 << 20
+"""Limit of a decompressed value in bytes. zlib can enforce it, unlike `gzip.decompress`."""
+_GZIP_FORMAT: Final = zlib.MAX_WBITS | 16
 
 
 class SavedLog(Answer):
@@ -47,12 +49,16 @@ def newest(logs: Iterable[SavedLog]) -> list[SavedLog]:
     """Return the newest lines of a program's logs that fit into its room, oldest first and each pod once."""
     kept = list[SavedLog]()
     room = PROGRAM_BYTES
-    for log in sorted({log.uid: log for log in logs}.values(), key=lambda log: log.at, reverse=True):
-        if (room := room - _ENTRY_BYTES - len(log.problem.encode())) <= 0:
+    by_pod = {log.uid: log for log in logs}
+    for log in sorted(by_pod.values(), key=lambda log: log.at, reverse=True):
+        room -= _ENTRY_BYTES + len(log.problem.encode())
+        if room <= 0:
             break
-        if len(text := log.text.encode()) > room:
-            _, _, whole_lines = text[-room:].partition(b"\n")
-            kept.append(log.model_copy(update={"text": (whole_lines or text[-room:]).decode(errors="ignore")}))
+        text = log.text.encode()
+        if len(text) > room:
+            tail = text[-room:]
+            _cut_line, _, whole_lines = tail.partition(b"\n")
+            kept.append(log.model_copy(update={"text": (whole_lines or tail).decode(errors="ignore")}))
             break
         kept.append(log)
         room -= len(text)
@@ -67,7 +73,7 @@ def packed(logs: list[SavedLog]) -> str:
 def unpacked(value: str) -> list[SavedLog]:
     """Return the logs in a value of a Secret's ``data``; raise `ValueError` if it is damaged."""
     try:
-        raw = zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(b64decode(value), _MAX_UNPACKED)
+        raw = zlib.decompressobj(_GZIP_FORMAT).decompress(b64decode(value), _MAX_UNPACKED)
     except zlib.error as error:
         raise ValueError(str(error)) from error
     return _LOGS.validate_json(raw)

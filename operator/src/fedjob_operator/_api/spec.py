@@ -187,7 +187,10 @@ class SecretRef(Message):
 
 
 class _ListedSites(tuple[str, ...]):
-    """Members that come from the status. Readers see them, but they are neither written nor compared."""
+    """The sites of a federation, which were copied from the status into `External.members` of a spec that lists none.
+
+    The user did not write them. So this type marks them, and they are left out when a spec is serialised or compared.
+    """
 
     __slots__ = ()
 

@@ -36,7 +36,8 @@ def count_of(value: int | str, whole: int) -> int:
     """Return a count, or a percentage of `whole` as a count: rounded up, and at least 1."""
     if isinstance(value, int):
         return value
-    return max(1, -(-int(value.removesuffix("%")) * whole // 100))
+    percent = int(value.removesuffix("%"))
+    return max(1, (percent * whole + 99) // 100)
 
 
 class Checkpoint(StrEnum):
@@ -255,8 +256,11 @@ CountOrPercentOrZero = Annotated[int | str, *_count_or_percent(0)]
 
 
 def _strategy_parameters() -> Document:
-    """Return the schema of each parameter; it has the same range in all strategies that have it."""
-    schemas = [kind.model_json_schema()["properties"] for kind in IN_SCHEMA.values()]
+    """Return the schema of each parameter of the built-in strategies that the CRD describes.
+
+    A parameter has the same range in all strategies that have it. Its default may differ, and is left out.
+    """
+    schemas = [parameters.model_json_schema()["properties"] for parameters in IN_SCHEMA.values()]
     return {
         name: {key: value for key, value in schema.items() if key != "default"}
         for properties in schemas
@@ -275,4 +279,4 @@ def _strategy_schema(_core_schema: object, _handler: object) -> Document:
 
 
 StrategyParameters = Annotated[Mapping[str, JsonValue], GetPydanticSchema(get_pydantic_json_schema=_strategy_schema)]
-"""Any JSON object; `api.rules` checks the parameters of built-in strategies."""
+"""Any JSON object; `fedjob_operator._validation` checks the parameters of built-in strategies."""

@@ -69,7 +69,10 @@ class FederatedJob(Message):
 
     @override
     def model_post_init(self, _context: Any, /) -> None:
-        """Show the sites in the status as the members of a federation's group, unless the spec lists them itself."""
+        """Fill in ``external.members`` of a federation's group with the sites in the status, unless the user set it.
+
+        They get the type `_ListedSites`, which keeps them out of the serialised spec.
+        """
         groups = self.spec.client_groups
         for index, group in enumerate(groups):
             external = group.external
@@ -82,6 +85,7 @@ class FederatedJob(Message):
             external = external.model_copy(update={"members": _ListedSites(sites)})
             new_groups = list(groups)
             new_groups[index] = group.model_copy(update={"external": external})
+            # The model is frozen, so a plain assignment would raise.
             vars(self)["spec"] = self.spec.model_copy(update={"client_groups": tuple(new_groups)})
 
     @override

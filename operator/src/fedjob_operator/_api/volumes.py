@@ -7,7 +7,7 @@ reads them.
 
 import json
 import re
-from typing import Final
+from typing import Any, Final
 
 from pydantic import Field
 
@@ -27,9 +27,16 @@ RECORD_ANNOTATION: Final = f"{GROUP}/record"
 HOLDER_ANNOTATION: Final = f"{GROUP}/holder"
 """On a claim: ``NAME/UID`` of the one job that may use it."""
 VOUCHED_ANNOTATION: Final = f"{GROUP}/same-spec"
-"""On a claim without a recorded spec: the name of a job that has this spec, by the user's word."""
+"""On a claim without a recorded spec: the name of a job whose spec, as the user asserts, fits the claim's rounds."""
 MAX_RECORD_BYTES: Final = 200_000
-"""All annotations of an object have 256 KiB."""
+"""Kubernetes limits all annotations of an object together to 256 KiB."""
+
+
+def _default_sites(fields: dict[str, Any]) -> tuple[str, ...] | None:
+    """Return the federation's sites in the ``spec`` among a record's other fields; ``None`` if it has none."""
+    if spec := fields.get("spec"):
+        return sites_of(spec) or None
+    return None
 
 
 class VolumeRecord(Answer):
@@ -38,18 +45,15 @@ class VolumeRecord(Answer):
     volume: KeptVolume
     namespace: str
     claim_uid: str = ""
-    """A restored claim has another one."""
+    """Unique id of the claim when this was written. If the claim has another one, it was restored from a backup."""
     spec: FederatedJobSpec | None = None
     layout: tuple[LayoutEntry, ...] = ()
     columns: ColumnsStatus | None = None
     late_indices: tuple[Index, ...] = ()
     privacy_digest: str | None = None
-    """Of ``spec.privacy``, if the spec has it and is too large to be recorded."""
-    sites: tuple[Label, ...] | None = Field(
-        default_factory=lambda given: (sites_of(given["spec"]) or None) if given.get("spec") else None,
-        exclude_if=is_absent,
-    )
-    """Of a federation, which may have others by now."""
+    """Digest of ``spec.privacy``. It is set only if the spec is too large to be recorded."""
+    sites: tuple[Label, ...] | None = Field(default_factory=_default_sites, exclude_if=is_absent)
+    """The job's sites in its federation. They are recorded since sites may join or leave that afterwards."""
 
     def text(self) -> str:
         """Return the annotation; without the spec, if that makes it too large."""
@@ -81,9 +85,11 @@ def record_of(claim: Document) -> VolumeRecord | None:
     if text := annotation(claim, RECORD_ANNOTATION):
         return VolumeRecord.model_validate(json.loads(text))
     metadata = claim["metadata"]
-    labels = as_object(claim["metadata"].get("labels"))
-    has_rounds = re.search(r"-aggregator-[0-6]$", metadata["name"]) or annotation(claim, VOUCHED_ANNOTATION)
-    if not has_rounds or not {JOB_LABEL, JOB_UID_LABEL} <= labels.keys():
+    labels = as_object(metadata.get("labels"))
+    has_aggregator_name = re.search(r"-aggregator-[0-6]$", metadata["name"])
+    may_have_rounds = has_aggregator_name or annotation(claim, VOUCHED_ANNOTATION)
+    names_job = JOB_LABEL in labels and JOB_UID_LABEL in labels
+    if not may_have_rounds or not names_job:
         return None
     volume = KeptVolume(claims=(metadata["name"],), job=labels[JOB_LABEL], job_uid=labels[JOB_UID_LABEL])
     return VolumeRecord(volume=volume, namespace=metadata["namespace"])

@@ -34,8 +34,8 @@ class Rules:
     optimizers: ClassVar[Mapping[str, type[Message]]] = OPTIMIZERS
     """The parameters of each optimizer that ``spec.training.optimizer`` may name."""
     refused_settings: ClassVar[Mapping[TrainingSetting, str]] = {}
-    """Its own messages for fields of ``spec.training`` that it never accepts, in place of the engine's messages.
-    The engine appends the remedy to that of ``vectorize``."""
+    """Messages for the fields of ``spec.training`` that this workload never accepts. They replace the general messages
+    of the validation, which still appends its remedy to the one for ``vectorize``."""
 
     def model_parameter_problems(self, _spec: FederatedJobSpec, /) -> Iterable[Problem]:
         """Return problems of ``spec.model.parameters``. If there are any, those of their schema are not shown."""
@@ -87,6 +87,7 @@ def built_in_model_name(spec: FederatedJobSpec) -> str | None:
 
 def rules_of(spec: FederatedJobSpec) -> Rules:
     """Return the rules of a job's workload. If an invalid spec mixes two workloads, its model decides."""
+    # This imports the workload's rules.py and returns its RULES; a plain `Rules` if no workload has either name.
     return part_of_job("rules", Rules, built_in_model_name(spec), _independent_strategy(spec))
 
 
@@ -94,10 +95,13 @@ def strategy_rules_of(spec: FederatedJobSpec) -> Rules:
     """Return the same rules as `rules_of`, except that the strategy decides if an invalid spec mixes two workloads."""
     strategy = _independent_strategy(spec)
     if strategy in WORKLOAD_OF_ALGORITHM:
-        return part_of_job("rules", Rules, None, strategy)
+        return part_of_job("rules", Rules, None, strategy)  # without the model, which would take precedence
     return rules_of(spec)
 
 
 def _independent_strategy(spec: FederatedJobSpec) -> str | None:
-    """Return the name of the strategy, unless it belongs to a model. Without that model, it selects no workload."""
+    """Return the name of the strategy; ``None`` if it is the algorithm that a built-in model brings along.
+
+    Naming such a strategy without its model must not select that model's workload.
+    """
     return None if spec.strategy.name in MODEL_OF_ALGORITHM else spec.strategy.name

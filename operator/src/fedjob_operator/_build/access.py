@@ -2,6 +2,9 @@
 
 The operator creates these objects before the pods. Each pod has its own credential, derived from the job's key: with
 one token per job, a client could act as another, and derived credentials need no storage.
+
+A host is a pod with several clients. A member is a client outside the cluster; in a federation, it connects through a
+hub.
 """
 
 from collections.abc import Mapping
@@ -51,20 +54,27 @@ REGISTRATION_SECRET: Final = "registration"  # noqa: S105 - the name's end
 
 
 def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Document:
-    """Return the Secret with the credentials of a pod, and of others under other keys, all derived from `job_key`."""
-    part = _part(role, index)
-    clients = client_indices(job.status.layout)[part * CLIENTS_PER_SECRET : (part + 1) * CLIENTS_PER_SECRET]
-    pods = [(PodRole.CLIENT.value, index) for index in clients if pod_index(job, index) == index]
-    if part == 0:
-        pods += [(PodRole.AGGREGATOR.value, index) for index in range(job.spec.aggregator.replicas)]
+    """Return the Secret that has the credentials of a pod, all derived from `job_key`.
+
+    The pods of `CLIENTS_PER_SECRET` clients share a Secret, each with its own entries. The first Secret also has those
+    of the aggregators, the evaluator and the model servers.
+    """
+    number = _secret_number(role, index)
+    clients = client_indices(job.status.layout)[number * CLIENTS_PER_SECRET : (number + 1) * CLIENTS_PER_SECRET]
+    # A host has the index of its first client.
+    pods = [(PodRole.CLIENT.value, client) for client in clients if pod_index(job, client) == client]
+    if number == 0:
+        pods += [(PodRole.AGGREGATOR.value, replica) for replica in range(job.spec.aggregator.replicas)]
         pods += [(PodRole.EVALUATOR.value, 0), (SERVER_ROLE, 0)]
     data = {
-        _key(variable, role, index): value
+        _entry_name(variable, role, index): value
         for role, index in pods
         for variable, value in pod_environment(job_key, role, index, _hosted(job, role, index)).items()
     }
-    parties = [index for role, index in pods if role == PodRole.CLIENT] if is_secure(job.spec) else []
-    data |= {_key(IDENTITY_VARIABLE, PodRole.CLIENT, index): identity_secret(job_key, index) for index in parties}
+    if is_secure(job.spec):  # each client pod has an identity in secure aggregation
+        parties = [index for role, index in pods if role == PodRole.CLIENT]
+        for party in parties:
+            data[_entry_name(IDENTITY_VARIABLE, PodRole.CLIENT, party)] = identity_secret(job_key, party)
     if has_tls(job.spec):
         data |= _certificates(job, _authority(job, job_key), pods)
     return _secret(job, pod_secret_name(job, role, index), data)
@@ -75,10 +85,10 @@ def _authority(job: FederatedJob, job_key: str) -> Authority:
 
 
 def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str, int]]) -> dict[str, str]:
-    """Return the entries for TLS. Model servers only call, so they have no key."""
-    hosts: dict[str, list[str]] = {PodRole.AGGREGATOR: [service_host(job)]}
+    """Return the entries for TLS. Model servers use it only to call the aggregator, so they get no certificate."""
+    dns_names: dict[str, list[str]] = {PodRole.AGGREGATOR: [service_host(job)]}
     issued = {
-        _key(TLS_POD_VARIABLE, role, index): authority.issue(role, index, hosts.get(role, ()))
+        _entry_name(TLS_POD_VARIABLE, role, index): authority.issue(role, index, dns_names.get(role, ()))
         for role, index in pods
         if role != SERVER_ROLE
     }
@@ -88,23 +98,28 @@ def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str,
 def token_secret(job: FederatedJob, job_key: str, purpose: str) -> Document:
     """Return a Secret with one credential, `READER_SECRET` or `REGISTRATION_SECRET`, and the job's authority."""
     data = {TOKEN_KEY: credential(aggregator_key(job_key), purpose)}
-    data |= {AUTHORITY_KEY: _authority(job, job_key).certificate()} if has_tls(job.spec) else {}
+    if has_tls(job.spec):
+        data[AUTHORITY_KEY] = _authority(job, job_key).certificate()
     return _secret(job, secret_name(job, purpose), data)
 
 
 def pod_secret_name(job: FederatedJob, role: str, index: int) -> str:
     """Return the name of the Secret with the credentials of a pod."""
-    return secret_name(job, f"pods-{_part(role, index)}")
+    return secret_name(job, f"pods-{_secret_number(role, index)}")
 
 
 def credential_variables(job: FederatedJob, role: str, index: int) -> list[Document]:
     """Return the environment variables with the credentials of a pod."""
     name = pod_secret_name(job, role, index)
     variables = [TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE]
-    variables += [IDENTITY_VARIABLE] if role == PodRole.CLIENT and is_secure(job.spec) else []
-    variables += [TLS_POD_VARIABLE] if role != SERVER_ROLE and has_tls(job.spec) else []
-    credentials = [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
-    return credentials + ([secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY)] if has_tls(job.spec) else [])
+    if role == PodRole.CLIENT and is_secure(job.spec):
+        variables.append(IDENTITY_VARIABLE)
+    if role != SERVER_ROLE and has_tls(job.spec):
+        variables.append(TLS_POD_VARIABLE)
+    credentials = [secret_variable(variable, name, _entry_name(variable, role, index)) for variable in variables]
+    if has_tls(job.spec):
+        credentials.append(secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY))
+    return credentials
 
 
 def secret_variable(variable: str, secret: str, key: str) -> Document:
@@ -120,11 +135,11 @@ def _hosted(job: FederatedJob, role: str, index: int) -> range | None:
         return None
 
 
-def _part(role: str, index: int) -> int:
+def _secret_number(role: str, index: int) -> int:
     return index // CLIENTS_PER_SECRET if role == PodRole.CLIENT else 0
 
 
-def _key(variable: str, role: str, index: int) -> str:
+def _entry_name(variable: str, role: str, index: int) -> str:
     return f"{role}-{index}_{variable}"
 
 
@@ -183,10 +198,15 @@ def pod_selector(uid: str, role: str | None = None) -> Document:
 
 def http_rule(*peers: Document) -> Document:
     """Return the rule that admits peers, or everyone, to the HTTP port."""
-    return {"ports": [{"port": "http", "protocol": "TCP"}], **({"from": list(peers)} if peers else {})}
+    rule: Document = {"ports": [{"port": "http", "protocol": "TCP"}]}
+    if peers:
+        rule["from"] = list(peers)
+    return rule
 
 
 def _egress(job: FederatedJob, peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
     """Return rules for DNS, the aggregators of the job and of the one that it begins with, and the given peers."""
-    jobs = [job.metadata.uid, *([job.status.origin.uid] if job.status.origin else [])]
-    return egress_rules([pod_selector(uid, PodRole.AGGREGATOR) for uid in jobs], peers)
+    job_uids = [job.metadata.uid]
+    if job.status.origin:
+        job_uids.append(job.status.origin.uid)
+    return egress_rules([pod_selector(uid, PodRole.AGGREGATOR) for uid in job_uids], peers)

@@ -49,15 +49,14 @@ def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = Fa
 def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
     """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
 
-    They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder. The
-    ledger of differential privacy for records always needs that one.
+    They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder.
+    Differential privacy for records always needs that one, since a client keeps its spent budget there.
     """
     has_state = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD)
     claims = {}
     state_templates = [_state_template(job)] if has_state else []
-    for position, template in enumerate(
-        [*state_templates, *client_group(job, index).volume_claim_templates], -len(state_templates)
-    ):
+    templates = [*state_templates, *client_group(job, index).volume_claim_templates]
+    for position, template in enumerate(templates, start=-len(state_templates)):  # the group's first has position 0
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
@@ -71,7 +70,9 @@ def _state_template(job: FederatedJob) -> Document:
     state = job.spec.client_state or ClientState()
     storage = job.spec.aggregator.storage
     size = state.size
-    kind = state.storage_class_name or storage.storage_class_name
-    if job.spec.client_state is None and job.status.keeps_sealed_updates:  # an update grows with the model
-        size = max(size, storage.size, key=lambda each: bytes_of(each) or 0)
-    return merged(STATE_CLAIM, {"spec": {"resources": {"requests": {"storage": size}}, "storageClassName": kind}})
+    storage_class = state.storage_class_name or storage.storage_class_name
+    if job.spec.client_state is None and job.status.keeps_sealed_updates:
+        # Under secure aggregation, a client stores its update. That grows with the model, as the aggregator's data do.
+        size = max(size, storage.size, key=lambda quantity: bytes_of(quantity) or 0)
+    spec = {"resources": {"requests": {"storage": size}}, "storageClassName": storage_class}
+    return merged(STATE_CLAIM, {"spec": spec})

@@ -25,14 +25,15 @@ def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
     group = client_group(job, index)
     if code is None or not runs_own_code(job.spec, group):
         return None
-    is_for_group = not code.groups or group.name in code.groups
+    is_for_group = not code.groups or group.name in code.groups  # an empty list means all groups
     return code if is_for_group else None
 
 
 def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
     """Return the environment that lets an aggregator import the job's ``module:Class``, from ``path`` if given."""
     name = job.spec.strategy.name
-    if not module_of(name):
+    has_custom_algorithm = bool(module_of(name))
+    if not has_custom_algorithm:
         return {}
     variables = {ALGORITHM_VARIABLE: name}
     if path:
@@ -43,7 +44,10 @@ def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
 def aggregator_code(job: FederatedJob) -> CodeSpec | None:
     """Return the code of the aggregators, if they get any."""
     code = job.spec.code
-    return code if code and not code.fallback and module_of(job.spec.strategy.name) else None
+    if code is None or code.fallback:  # a fallback only stands in for a trainer that the image lacks
+        return None
+    has_custom_algorithm = bool(module_of(job.spec.strategy.name))
+    return code if has_custom_algorithm else None
 
 
 def code_volumes(code: CodeSpec | None, container: Document) -> list[Document]:

@@ -70,10 +70,13 @@ def client_config(
     is_evaluator = role is PodRole.EVALUATOR
     group = client_group(job, index)
     spec = job.spec
-    data = effective_data(spec.data, spec.evaluation.data if is_evaluator else group.data)
-    if is_surveyed(spec, group):
-        data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
-    partition = None if is_evaluator or data.partition is None else _partition(job, data.partition, group, index)
+    override = spec.evaluation.data if is_evaluator else group.data
+    data = effective_data(spec.data, override)
+    if is_surveyed(spec, group):  # it reads a table, images or texts
+        data = _table_data(spec, data, override)
+    partition = None
+    if not is_evaluator and data.partition is not None:
+        partition = _partition(job, data.partition, group, index)
     hosted = hosted_clients(job, role, index) if as_host else None
     return ClientConfig(
         job_uid=job.training_uid,
@@ -91,9 +94,10 @@ def client_config(
         model_file=model_file,
         model_digest=model_digest,
         max_model_bytes=spec.model.max_bytes,
+        # A member's site checks these two against its policy before it accepts the job.
         epochs=spec.training.epochs if group.external else None,
         local_steps=spec.training.local_steps if group.external else None,
-        **ClientConfig.naming(strategy_settings(spec)),
+        **ClientConfig.naming(strategy_settings(spec)),  # the fields that name the algorithm
         privacy=None if is_evaluator else client_privacy(spec),
         baseline=None if is_evaluator else _baseline(spec),
         training=None if is_evaluator else _training_to_check(job, has_own_trainer=group.trainer is not None),
@@ -114,7 +118,8 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     """
     config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, **local)
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
-    if data.name == TABLE and data.parameters.get("recode"):  # one site's units are not those of new rows
+    if data.name == TABLE and data.parameters.get("recode"):
+        # A site's own `recode` converts its units. Rows to predict need not have those, so only the job's rules apply.
         rules = job.spec.data.parameters.get("recode", {}) if job.spec.data else {}
         data = data.model_copy(update={"parameters": {"recodeInputs": rules, **data.parameters}})
     update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
@@ -126,16 +131,19 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
 def _training_to_check(job: FederatedJob, *, has_own_trainer: bool) -> TrainingConfig | None:
     """Return the settings of the training, if only the client can tell whether its trainer follows them."""
     training = job.spec.training
-    if not (training.vectorize or (training.local_steps and has_own_trainer)):
+    depends_on_trainer = training.vectorize or (training.local_steps and has_own_trainer)
+    if not depends_on_trainer:
         return None
-    constant = {"seed": 0, "learning_rate": training.learning_rate}
-    return training_config(job, round_number=1, index=0).model_copy(update=constant)
+    same_in_all_rounds = {"seed": 0, "learning_rate": training.learning_rate}
+    return training_config(job, round_number=1, index=0).model_copy(update=same_in_all_rounds)
 
 
 def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:
+    """Return the settings for comparing the federated model with one that the client trains alone."""
     if not spec.training.local_baseline:
         return None
     ridge = built_in_parameter(spec.strategy, "ridge", 0.0)
+    # With secure aggregation, the operator sees no client's metrics. So each client gets the metric to compare by.
     goal = goal_of(spec) if is_secure(spec) else None
     return BaselineConfig(has_origin=spec.model.init_from is not None, ridge=ridge, goal=goal)
 
@@ -145,7 +153,8 @@ def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride |
     if override is None:
         return data
     parameters = united_parameters(spec.data, override)
-    if data.path and all(effective_data(spec.data, group.data).path != data.path for group in spec.client_groups):
+    client_paths = (effective_data(spec.data, group.data).path for group in spec.client_groups)
+    if data.path and data.path not in client_paths:
         parameters["testPath"] = (override.parameters or {}).get("testPath", data.path)
     return data.model_copy(update={"parameters": parameters})
 
@@ -161,8 +170,12 @@ def _partition(job: FederatedJob, partition: Partition, group: ClientGroup, inde
 
 
 def ledger_variables(job: FederatedJob, *, is_first_pod: bool = False) -> dict[str, str]:
-    """Return the permission to create a ledger, for a client that cannot have trained. Others must find theirs."""
+    """Return the variable that lets a client create a ledger, the file with its spent budget of differential privacy.
+
+    Only a client that cannot have trained gets it. Any other must find its ledger, or it would spend its budget twice.
+    """
     current = job.status.current_round
     has_trained = job.status.rounds.committed > 0 or (current is not None and current.number > 0)
-    is_new = differential(job.spec.privacy, PrivacyUnit.RECORD) and (is_first_pod or not has_trained)
-    return {NEW_LEDGER_VARIABLE: "1"} if is_new else {}
+    needs_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
+    is_new = is_first_pod or not has_trained
+    return {NEW_LEDGER_VARIABLE: "1"} if needs_ledger and is_new else {}

@@ -12,53 +12,60 @@ from fedjob_operator._build.merging import PROBES
 from fedjob_operator._build.names import AGGREGATOR_CONTAINER
 
 _POD_LEVEL: Final = ("cpu", "memory")
+"""The resources that a pod's spec may set for all its containers together."""
 
 
 def give_way(spec: Document, templates: Sequence[Mapping[str, Any]]) -> None:
     """Remove the defaults of a generated spec that its templates exclude, before these are merged over it."""
     (program,) = spec["containers"]
-    specs = [as_object(template.get("spec")) for template in templates]
-    if any(as_object(section.get("resources")).get(kind) for section in specs for kind in ("requests", "limits")):
+    template_specs = [as_object(template.get("spec")) for template in templates]
+    pod_resources = [as_object(section.get("resources")) for section in template_specs]
+    if any(resources.get("requests") or resources.get("limits") for resources in pod_resources):
         # The request of a container would take the place of the pod's limit, or exceed the pod's request.
-        program["resources"] = {
-            kind: {name: value for name, value in values.items() if name not in _POD_LEVEL}
-            if isinstance(values, Mapping)
-            else values
-            for kind, values in program["resources"].items()
-        }
-    containers = [
-        item for section in specs for item in entries(section.get("containers")) if item.get("name") == program["name"]
-    ]
-    contexts = [as_object(item.get("securityContext")) for item in containers]
-    if any(
-        context.get("privileged") or "SYS_ADMIN" in str(as_object(context.get("capabilities")).get("add"))
-        for context in contexts
-    ):
-        del program["securityContext"]["allowPrivilegeEscalation"]  # the API server refuses `false` beside them
-    others = [
-        item for section in specs for kind in ("initContainers", "containers") for item in entries(section.get(kind))
-    ]
-    if any(as_object(item.get("securityContext")).get("runAsUser") == 0 for item in (*specs, *others)):
+        program["resources"] = {kind: _without_pod_level(values) for kind, values in program["resources"].items()}
+
+    containers = [item for section in template_specs for item in entries(section.get("containers"))]
+    program_contexts = [_security_context(item) for item in containers if item.get("name") == program["name"]]
+    if any(_is_privileged(context) for context in program_contexts):
+        del program["securityContext"]["allowPrivilegeEscalation"]  # the API server would refuse `false`
+
+    init_containers = [item for section in template_specs for item in entries(section.get("initContainers"))]
+    if any(_security_context(item).get("runAsUser") == 0 for item in (*template_specs, *init_containers, *containers)):
         # The kubelet would not start a root container. The program itself keeps the rule, unless it is to be root.
         del spec["securityContext"]["runAsNonRoot"]
-        pod_contexts = [as_object(section.get("securityContext")) for section in specs]
-        is_root = any(section.get("runAsUser") == 0 for section in (*pod_contexts, *contexts))
-        if not is_root and not any("runAsNonRoot" in section for section in pod_contexts):
+        pod_contexts = [_security_context(section) for section in template_specs]
+        is_program_root = any(context.get("runAsUser") == 0 for context in (*pod_contexts, *program_contexts))
+        template_decides = any("runAsNonRoot" in context for context in pod_contexts)
+        if not is_program_root and not template_decides:
             program["securityContext"]["runAsNonRoot"] = True
 
 
+def _without_pod_level(values: object) -> object:
+    """Return requests or limits without CPU and memory. Other entries of ``resources``, such as claims, stay."""
+    if not isinstance(values, Mapping):
+        return values
+    return {name: value for name, value in values.items() if name not in _POD_LEVEL}
+
+
+def _security_context(pod_or_container: Document) -> Document:
+    return as_object(pod_or_container.get("securityContext"))
+
+
+def _is_privileged(context: Document) -> bool:
+    added_capabilities = as_object(context.get("capabilities")).get("add")
+    return bool(context.get("privileged")) or "SYS_ADMIN" in str(added_capabilities)
+
+
 def keep_https(generated: Document, container: Document) -> None:
-    """Let a template's probes speak HTTPS to a port that serves nothing else."""
+    """Set HTTPS in the probes of the merged ``container`` that call a port which the ``generated`` one has with TLS."""
     startup_request = as_object(as_object(generated.get("startupProbe")).get("httpGet"))
     if startup_request.get("scheme") != "HTTPS":
         return
-    ports = [
-        startup_request["port"],
-        *(port["containerPort"] for port in generated["ports"] if port["name"] == startup_request["port"]),
-    ]
+    port_name = startup_request["port"]
+    port_numbers = [port["containerPort"] for port in generated["ports"] if port["name"] == port_name]
     for name in PROBES:
         request = as_object(as_object(container.get(name)).get("httpGet"))
-        if request.get("port") in ports and not request.get("scheme"):
+        if request.get("port") in (port_name, *port_numbers) and not request.get("scheme"):
             container[name] = {**container[name], "httpGet": {**request, "scheme": "HTTPS"}}
 
 
@@ -66,12 +73,12 @@ def check_essentials(generated: Document, spec: Document, container: Document) -
     """Refuse a template that takes from a program its ports or its lasting volume.
 
     Raises:
-        ValueError: It does.
+        ValueError: A port of the program has another number, or an aggregator's volume ``data`` is not a claim.
     """
     numbers = {port["name"]: port["containerPort"] for port in generated["ports"] if port["name"] != "metrics"}
     for port in entries(container.get("ports")):
         name = str(port.get("name"))
-        if port.get("containerPort") != numbers.get(name, port.get("containerPort")):
+        if name in numbers and port.get("containerPort") != numbers[name]:
             cause = f"the port {name} is {port.get('containerPort')}, but the program is called at {numbers[name]}"
             raise ValueError(f"template.spec.containers.ports: {cause}; give your port another name")
     data = next((volume for volume in entries(spec.get("volumes")) if volume.get("name") == "data"), None)

@@ -15,12 +15,14 @@ from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodRole
 
 _WEIGHTS: Final = {"kubernetes.io/hostname": 100, "topology.kubernetes.io/zone": 50}
+"""How strongly the scheduler avoids two replicas on one node, and in one zone."""
 
 
 def spreading(job: FederatedJob, role: str, *templates: Mapping[str, Any] | None) -> Document:
     """Return the fields of a pod's spec that prefer other nodes and zones; none if a template spreads the pods.
 
-    These are no `topologySpreadConstraints`, since the scheduler would ignore both on nodes without a zone.
+    They use anti-affinity. With `topologySpreadConstraints` for nodes and zones, the scheduler would ignore both on a
+    node that has no zone.
     """
     specs = [as_object(as_object(template).get("spec")) for template in templates]
     if any(
@@ -38,12 +40,13 @@ def spreading(job: FederatedJob, role: str, *templates: Mapping[str, Any] | None
 def disruption_budgets(job: FederatedJob) -> dict[str, Document]:
     """Return the PodDisruptionBudgets that a job has now, by role. Each allows an eviction while all pods are ready."""
     status = job.status
-    needed = needed_replicas(job.spec)
+    needed = needed_replicas(job.spec)  # the aggregators that must have a round before it counts
     limits = dict[str, Document]()
+    is_accepted = bool(status.layout)
     # A finished job runs at most one aggregator, which a budget would never let go.
-    is_training = bool(status.layout) and not is_finished(status) and not status.holds(ConditionType.SUSPENDED)
+    is_training = is_accepted and not is_finished(status) and not status.holds(ConditionType.SUSPENDED)
     if is_training and needed < job.spec.aggregator.replicas:
-        # A share, or `maxUnavailable`, needs an owner with the subresource `scale`.
+        # A percentage, or `maxUnavailable`, would need an owner with the subresource `scale`, which a job lacks.
         limits[PodRole.AGGREGATOR.value] = {"minAvailable": needed}
     if status.serving and status.serving.replicas > 1:
         limits[SERVER_ROLE] = {"maxUnavailable": 1}
@@ -67,7 +70,15 @@ def covers(budget: Document, labels: Mapping[str, str]) -> bool:
 
 
 def _holds(rule: Document, labels: Mapping[str, str]) -> bool:
+    """Return whether labels satisfy an entry of ``matchExpressions``."""
     value = labels.get(str(rule.get("key")))
-    operator = rule.get("operator")
-    is_found = value in (rule.get("values") or ()) if operator in ("In", "NotIn") else value is not None
-    return is_found == (operator in ("In", "Exists"))
+    listed = rule.get("values") or ()
+    match rule.get("operator"):
+        case "In":
+            return value in listed
+        case "NotIn":
+            return value not in listed
+        case "Exists":
+            return value is not None
+        case _:  # DoesNotExist
+            return value is None

@@ -1,7 +1,7 @@
 """The objects of a Federation: the pod of its hub, and the claim, Secret, Service and NetworkPolicy of that pod.
 
-The hub is the program that a federation's sites connect to. It has one port for them, and one for the coordinator. The
-operator compares these documents with the cluster's in each pass over a Federation.
+The hub is the program that a federation's sites connect to. It has one port for them, and the port ``admin`` for the
+coordinator, who runs the jobs. The operator compares these documents with the cluster's in each pass over a Federation.
 """
 
 import hashlib
@@ -63,15 +63,15 @@ def revision_of(document: Document) -> str | None:
     return as_object(document["metadata"].get("annotations")).get(REVISION_ANNOTATION)
 
 
-def updated(found: Document, wanted: Document) -> Document:
+def updated(existing: Document, wanted: Document) -> Document:
     """Return a Service or policy with the wanted spec. The API server keeps addresses and ports that it has chosen."""
-    annotations = as_object(found["metadata"].get("annotations"))
-    earlier = annotations.get(OWN_ANNOTATIONS, "").split()
-    kept = {name: value for name, value in annotations.items() if name not in earlier}
+    annotations = as_object(existing["metadata"].get("annotations"))
+    from_earlier_spec = annotations.get(OWN_ANNOTATIONS, "").split()
+    from_others = {name: value for name, value in annotations.items() if name not in from_earlier_spec}
     wanted_metadata = wanted["metadata"]
-    metadata = {**found["metadata"], "annotations": kept | wanted_metadata["annotations"]}
-    spec = {**found["spec"], **wanted["spec"]} if wanted["kind"] == "Service" else wanted["spec"]
-    return {**found, "metadata": metadata, "spec": spec}
+    metadata = {**existing["metadata"], "annotations": from_others | wanted_metadata["annotations"]}
+    spec = {**existing["spec"], **wanted["spec"]} if wanted["kind"] == "Service" else wanted["spec"]
+    return {**existing, "metadata": metadata, "spec": spec}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,10 +83,15 @@ class HubObjects:
     key: str = field(repr=False)
     """Derived from the operator's key and the Federation's unique id, like that of a job."""
     key_id: str
+    """Fingerprint of the operator's key."""
 
     @property
     def names(self) -> HubStatus:
-        """Their names. That of the Secret is unique, for the reason that `secret_name` gives."""
+        """The names of the pod, the Secret and the claim, in the form that ``status.hub`` has.
+
+        The Secret's name changes with the Federation's unique id and the key. A kubelet caches an immutable Secret by
+        name, so a constant one could give a new hub old credentials.
+        """
         metadata = self.federation.metadata
         name = hub_name(self.federation.metadata.name)
         secret = f"{metadata.name}-{metadata.uid[:UID_CHARACTERS]}-{self.key_id}-{HUB_ROLE}"
@@ -96,7 +101,8 @@ class HubObjects:
         """Return the claim. It has no owner: without it, every site would have to join again."""
         storage = self.federation.spec.storage
         spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
-        spec |= {"storageClassName": storage.storage_class_name} if storage.storage_class_name else {}
+        if storage.storage_class_name:
+            spec["storageClassName"] = storage.storage_class_name
         metadata = {"name": self.names.claim, "labels": self._labels()}
         return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
 
@@ -106,7 +112,7 @@ class HubObjects:
         values = {
             TOKEN_VARIABLE: admin_token(self.key),
             TLS_AUTHORITY_VARIABLE: authority.certificate(),
-            TLS_POD_VARIABLE: authority.issue(AGGREGATOR, 0),
+            TLS_POD_VARIABLE: authority.issue(AGGREGATOR, 0),  # callers verify a hub under the name aggregator-0
         }
         data = {_SECRET_KEYS[variable]: value for variable, value in values.items()}
         metadata = self._metadata(self.names.secret)
@@ -115,13 +121,14 @@ class HubObjects:
     def service(self) -> Document:
         """Return the Service, which lacks the coordinator's port."""
         spec = self.federation.spec
-        wish = self.federation.spec.service
+        service = self.federation.spec.service
         protocol = "http" if spec.plain or spec.url.startswith("http://") else "https"
-        port: Document = {"name": "sites", "port": wish.port, "targetPort": "sites", "appProtocol": protocol}
-        port |= {"nodePort": wish.node_port} if wish.node_port else {}
-        body = {"type": wish.type.value, "selector": hub_labels(self.federation.metadata.name), "ports": [port]}
-        annotations = {**wish.annotations, OWN_ANNOTATIONS: " ".join(sorted(wish.annotations))}
-        return self._revised("v1", "Service", body, {"annotations": annotations})
+        port: Document = {"name": "sites", "port": service.port, "targetPort": "sites", "appProtocol": protocol}
+        if service.node_port:
+            port["nodePort"] = service.node_port
+        body = {"type": service.type.value, "selector": hub_labels(self.federation.metadata.name), "ports": [port]}
+        annotations = {**service.annotations, OWN_ANNOTATIONS: " ".join(sorted(service.annotations))}
+        return self._with_revision("v1", "Service", body, extra_metadata={"annotations": annotations})
 
     def policy(self, network: NetworkSettings) -> Document:
         """Return the policy that admits everyone to the sites' port, and the operator to the coordinator's."""
@@ -134,7 +141,7 @@ class HubObjects:
         if network.egress is not None:
             aggregators = {"podSelector": {"matchLabels": {MANAGED_BY_LABEL: MANAGER, ROLE_LABEL: AGGREGATOR}}}
             spec |= {"policyTypes": ["Ingress", "Egress"], "egress": egress_rules([aggregators], network.egress)}
-        return self._revised("networking.k8s.io/v1", "NetworkPolicy", spec, {})
+        return self._with_revision("networking.k8s.io/v1", "NetworkPolicy", spec, extra_metadata={})
 
     def pod(self) -> Document:
         """Return the pod; raise `ValueError` if a template is invalid or not allowed."""
@@ -147,15 +154,19 @@ class HubObjects:
             volumes.append({"name": "tls", "secret": {"secretName": spec.tls_secret_ref.name, "items": files}})
             container["volumeMounts"].append({"name": "tls", "mountPath": TLS_FOLDER, "readOnly": True})
         template = spec.template or {}
-        if spec.resources is not None:  # as a template, since only defaults give way to other fields
+        if spec.resources is not None:
+            # They go into the template, since resources of the generated container are defaults, which may be dropped.
             with_resources = {"name": AGGREGATOR_CONTAINER, "resources": spec.resources}
             template = merged({"spec": {"containers": [with_resources]}}, template)
         pod, _ = templated(pod_spec(container, volumes, self.settings), template, self.settings)
         check_allowed(pod, self.federation.metadata.namespace, self.settings)
-        return self._revised("v1", "Pod", pod["spec"], as_object(pod.get("metadata")))
+        return self._with_revision("v1", "Pod", pod["spec"], extra_metadata=as_object(pod.get("metadata")))
 
     def pod_with(self, settings: JobSettings) -> Document:
-        """Return the pod with the settings of its namespace. A changed LimitRange is no reason to replace a hub."""
+        """Return the pod under the LimitRanges of its namespace, which ``settings`` follow.
+
+        It keeps the revision of `pod`, since a changed LimitRange is no reason to replace a hub.
+        """
         return {**self.pod(), "spec": replace(self, settings=settings).pod()["spec"]}
 
     def _container(self) -> Document:
@@ -206,11 +217,11 @@ class HubObjects:
         }
         return {"name": name, "labels": self._labels(), "ownerReferences": [owner]}
 
-    def _revised(self, api_version: str, kind: str, spec: Document, given: Document) -> Document:
-        """Return an object with its revision, and with the labels and annotations in ``given``."""
+    def _with_revision(self, api_version: str, kind: str, spec: Document, extra_metadata: Document) -> Document:
+        """Return an object with its revision, and with the labels and annotations in ``extra_metadata``."""
         metadata = self._metadata(self.names.pod)
-        metadata["labels"] = {**as_object(given.get("labels")), **metadata["labels"]}
-        metadata["annotations"] = dict(annotations_of(given))
+        metadata["labels"] = {**as_object(extra_metadata.get("labels")), **metadata["labels"]}
+        metadata["annotations"] = dict(annotations_of(extra_metadata))
         document = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
         digest = hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()
         metadata["annotations"][REVISION_ANNOTATION] = digest[:16]

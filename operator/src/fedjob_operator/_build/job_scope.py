@@ -19,7 +19,7 @@ from fedjob_protocol._federation.job_scope import JobScope
 
 
 class Pins(NamedTuple):
-    """The parts of an analysis that do not follow from the spec alone."""
+    """The parts of a scope that do not follow from the spec alone."""
 
     rounds: int
     code: str | None
@@ -32,16 +32,22 @@ def pins_of(job: FederatedJob, code: str | None = None, init_from: str | None = 
     status = job.status
     federation = job.status.federation
     group = resolve.federation_group(job.spec)
-    if federation is None or group is None or not status.layout or changed_sites(job):
+    is_accepted = bool(status.layout)
+    if federation is None or group is None or not is_accepted or changed_sites(job):
         return None
-    rounds = max(0 if status.holds(ConditionType.COMPLETE) else spec.rounds, federation.approved_rounds or 0)
+    # Fewer rounds than the approved ones need no new approval. Nor does an edit of a job that is complete.
+    wanted_rounds = 0 if status.holds(ConditionType.COMPLETE) else spec.rounds
+    rounds = max(wanted_rounds, federation.approved_rounds or 0)
     if is_finished(status):  # the results belong to what was approved, whatever the files are now
         return Pins(rounds, federation.code, federation.init_from)
-    if code is None and spec.code and status.images and group.name in spec.code.groups:
+    is_on_cluster = status.images is not None
+    if code is None and is_on_cluster and spec.code and group.name in spec.code.groups:
         code = spec.code.digest
-    if spec.model.init_from is None or status.volume or status.model:
+    has_model = status.volume is not None or status.model is not None
+    if spec.model.init_from is None or has_model:  # no initial model remains to be read
         return Pins(rounds, code, federation.init_from)
-    init_from = status.origin.digest if status.origin else init_from
+    if status.origin:  # the checkpoint of another job
+        init_from = status.origin.digest
     return Pins(rounds, code, init_from) if init_from else None
 
 
@@ -53,18 +59,19 @@ def analysis_of(job: FederatedJob, pins: Pins) -> JobScope:
     """
     spec = job.spec
     sites = site_indices(job)
-    first = min(sites.values())
+    first_index = min(sites.values())
     schedule = resolve.schedule_of(spec.training.learning_rate_schedule)
     # A schedule rounds its rates, so that of round 1 may be above the spec's.
-    highest = max(resolve.learning_rate(spec, 1), spec.training.learning_rate)
-    training = training_config(job, round_number=1, index=first)
+    highest_rate = max(resolve.learning_rate(spec, 1), spec.training.learning_rate)
+    training = training_config(job, round_number=1, index=first_index)
     return JobScope(
-        config=client_config(job, role=PodRole.CLIENT, index=first),
+        config=client_config(job, role=PodRole.CLIENT, index=first_index),
         sites=tuple(sites),
         min_sites=resolve.min_sites(spec),
         is_sampled=resolve.min_reports(spec) < resolve.num_clients(spec),
         other_clients=len(client_indices(job.status.layout)) - len(sites),
-        training=training.model_copy(update={"seed": 0, "learning_rate": highest}),
+        training=training.model_copy(update={"seed": 0, "learning_rate": highest_rate}),
+        # A job with an objective halves its learning rate if the training diverges.
         lowers_learning_rate=spec.objective is not None or not isinstance(schedule, resolve.ConstantSchedule),
         strategy=resolve.algorithm_name(spec),
         weighting=resolve.update_weighting(spec),

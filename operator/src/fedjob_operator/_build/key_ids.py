@@ -1,7 +1,10 @@
 """The key id of a job, which also names the algorithm of its certificates.
 
-A job keeps that algorithm for life: its Secrets are immutable, and members hold its authority. The id is in the names
-of the Secrets and the labels of the pods. So release 0.2.0, which only knows Ed25519, replaces both after a rollback.
+The id is the fingerprint of the operator's key. It ends in ``-p256`` if the certificates use P-256 instead of Ed25519.
+A job keeps that algorithm for life: its Secrets are immutable, and external clients hold its certificate authority.
+
+The id is in the names of the Secrets and the labels of the pods. After a rollback, release 0.2.0, which only knows
+Ed25519, therefore sees a foreign key, and replaces both.
 """
 
 from typing import Final
@@ -19,5 +22,6 @@ def has_ed25519(job: FederatedJob) -> bool:
 
 def job_key_id(job: FederatedJob, fingerprint: str | None) -> str | None:
     """Return the job's ``status.keyId`` under an operator whose key has this fingerprint."""
+    # A job with an id keeps its algorithm; a new one gets P-256 if it needs certificates.
     has_p256 = job.status.key_id.endswith(_P256) if job.status.key_id else has_tls(job.spec)
     return fingerprint + _P256 if fingerprint and has_p256 else fingerprint

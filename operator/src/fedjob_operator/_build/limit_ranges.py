@@ -13,6 +13,9 @@ from fedjob_operator._api.settings import JobSettings, ProgramSettings
 from fedjob_operator._api.types import Document, as_object, entries
 
 _QUANTITY: Final = re.compile(r"\+?(\d{1,30}\.?\d{0,30}|\.\d{1,30})(?:([KMGTPE]i)|([numkMGTPE])|([eE][+-]?\d{1,2}))?")
+"""A number with a binary suffix (1Gi), a decimal one (50m), an exponent (1e6), or none of them."""
+_POWERS_OF_1024: Final = {"Ki": 1, "Mi": 2, "Gi": 3, "Ti": 4, "Pi": 5, "Ei": 6}
+_POWERS_OF_1000: Final = {"n": -3, "u": -2, "m": -1, "k": 1, "M": 2, "G": 3, "T": 4, "P": 5, "E": 6}
 
 
 def amount(quantity: object) -> Fraction | None:
@@ -21,8 +24,10 @@ def amount(quantity: object) -> Fraction | None:
         return None
     number, binary, decimal, exponent = parts.groups()
     if binary:
-        return Fraction(number) * Fraction(1024) ** ("KMGTPE".index(binary[0]) + 1)
-    return Fraction(number + (exponent or "")) * Fraction(1000) ** ("num kMGTPE".index(decimal or " ") - 3)
+        return Fraction(number) * Fraction(1024) ** _POWERS_OF_1024[binary]
+    if decimal:
+        return Fraction(number) * Fraction(1000) ** _POWERS_OF_1000[decimal]
+    return Fraction(number + (exponent or ""))
 
 
 def within(settings: JobSettings, limit_ranges: Sequence[Document]) -> JobSettings:
@@ -31,11 +36,15 @@ def within(settings: JobSettings, limit_ranges: Sequence[Document]) -> JobSettin
     items = [item for item in items if item.get("type") in ("Container", "Pod")]
     if not items:
         return settings
-    programs = {"client": _program(settings.client, items), "aggregator": _program(settings.aggregator, items)}
+    programs = {
+        "client": _allowed_defaults(settings.client, items),
+        "aggregator": _allowed_defaults(settings.aggregator, items),
+    }
     return settings.model_copy(update=programs)
 
 
-def _program(program: ProgramSettings, items: Sequence[Document]) -> ProgramSettings:
+def _allowed_defaults(program: ProgramSettings, items: Sequence[Document]) -> ProgramSettings:
+    """Return a program's settings without the requests and limits that the items of LimitRanges rule out."""
     # The chart has no limits unless an administrator has chosen them, so these stay where they are allowed.
     limits = {
         name: value for name, value in as_object(program.resources.get("limits")).items() if _fits(name, value, items)
@@ -49,19 +58,21 @@ def _program(program: ProgramSettings, items: Sequence[Document]) -> ProgramSett
     return program.model_copy(update={"resources": {kind: values for kind, values in resources.items() if values}})
 
 
-def _rules(items: Sequence[Document], field: str, name: str) -> list[Fraction]:
+def _bounds(items: Sequence[Document], field: str, name: str) -> list[Fraction]:
+    """Return the values that the items of LimitRanges have for a resource in a field, such as each ``max`` of cpu."""
     return [value for item in items if (value := amount(as_object(item.get(field)).get(name))) is not None]
 
 
 def _fits(name: str, quantity: object, items: Sequence[Document]) -> bool:
     value = amount(quantity) or 0
-    is_enough = all(value >= least for least in _rules(items, "min", name))
-    return is_enough and all(value <= most for most in _rules(items, "max", name))
+    is_enough = all(value >= least for least in _bounds(items, "min", name))
+    return is_enough and all(value <= most for most in _bounds(items, "max", name))
 
 
 def _may_request(name: str, quantity: object, limits: Mapping[str, Any], items: Sequence[Document]) -> bool:
+    """Return whether our default request of a resource may stay, instead of leaving it to the namespace."""
     if (limit := amount(limits.get(name))) is not None:
-        return all(limit <= ratio * (amount(quantity) or 0) for ratio in _rules(items, "maxLimitRequestRatio", name))
+        return all(limit <= ratio * (amount(quantity) or 0) for ratio in _bounds(items, "maxLimitRequestRatio", name))
     # The API server derives `defaultRequest` from a container's `default`, `max` or `min`. A pod's maximum is
     # compared with the requests of all containers, which are not known here.
-    return not any(_rules(items, field, name) for field in ("defaultRequest", "max", "maxLimitRequestRatio"))
+    return not any(_bounds(items, field, name) for field in ("defaultRequest", "max", "maxLimitRequestRatio"))

@@ -3,6 +3,8 @@
 Objects are merged key by key, lists of named entries entry by entry, and ``null`` removes a field, as in a strategic
 merge patch. Unlike there, a volume, variable, mount, port or probe that would be valid in a plain pod replaces the one
 below it. One that is incomplete, such as only the period of a probe, amends it.
+
+Throughout, ``below`` is the earlier value, and ``over`` the template's.
 """
 
 from collections.abc import Callable, Mapping
@@ -31,7 +33,7 @@ MERGE_KEYS: Final = MappingProxyType(
 """Lists of a PodTemplateSpec that are merged, with the fields that identify an entry, as in Kubernetes."""
 PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 HANDLERS: Final = ("exec", "httpGet", "tcpSocket", "grpc", "sleep")
-"""The ways of a probe or hook, which exclude each other."""
+"""The actions that a probe or hook can have. They exclude each other."""
 _REQUIRED: Final[Mapping[str, tuple[str, ...]]] = {
     "configMap": ("name",),
     "csi": ("driver",),
@@ -75,39 +77,47 @@ def merged(base: Mapping[str, Any], over: Mapping[str, Any]) -> Document:
 
 def _merged_object(key: str, below: Mapping[str, Any], over: Mapping[str, Any]) -> Document:
     if key in _FREE_MAPS:
-        return _given({**below, **over})
-    if key in _IS_COMPLETE and _IS_COMPLETE[key](below, _given(over)):
-        return _given(over)
-    if key == "resources" and "requests" in below:  # a limit without a request is the request
-        limited = _given(as_object(over.get("limits")))
+        return _without_nulls({**below, **over})
+    if key in _REPLACES and _REPLACES[key](below, _without_nulls(over)):
+        return _without_nulls(over)
+    if key == "resources" and "requests" in below:
+        # In a plain pod, a limit without a request is also the request. Dropping the request below keeps it so.
+        limited = _without_nulls(as_object(over.get("limits")))
         below = {**below, "requests": _without(as_object(below["requests"]), *limited)}
     return merged(below, over)
 
 
-def _merged_list(key: str, below: list[Any], above: list[Any]) -> list[Any]:
-    """Return the entries of `below`, merged with those of the same identity, then the new ones of `above`."""
+def _merged_list(key: str, below: list[Any], over: list[Any]) -> list[Any]:
+    """Return the entries of `below`, merged with those of the same identity, then the new ones of `over`."""
     result = [*below]
     moved = set[int]()
     positions = {identity: position for position, entry in enumerate(below) for identity in _identities(key, entry)}
-    for number, entry in enumerate(above):
-        position = next((positions[each] for each in _identities(key, entry)[:1] if each in positions), None)
+    for number, entry in enumerate(over):
+        identities = _identities(key, entry)
+        position = positions.get(identities[0]) if identities else None
         if position is None:
             result.append(entry)
-        elif key == "env" and _refers_to(entry, above[:number]):
+        elif key == "env" and _refers_to(entry, over[:number]):
             moved.add(position)
-            result.append(_given(entry))
+            result.append(_without_nulls(entry))
         else:
             result[position] = _merged_object(key, result[position], entry)
     return [entry for position, entry in enumerate(result) if position not in moved]
 
 
 def _identities(key: str, entry: Any) -> list[tuple[str, ...]]:
-    """Return the identities of a list entry, the strongest first; none for an invalid one, which a cluster refuses."""
+    """Return the values by which a list entry is matched; none for an invalid one, which a cluster refuses.
+
+    Only a port can have two: its name, and then its number with the protocol. A template's entry uses the first.
+    """
     if not isinstance(entry, Mapping):
         return []
-    identities: list[tuple[str, ...]] = [(str(entry["name"]),)] if key == "ports" and entry.get("name") else []
-    if entry.get(MERGE_KEYS[key][0]) is not None:
-        fields = {"protocol": "TCP", **_given(entry)}
+    identities: list[tuple[str, ...]] = []
+    if key == "ports" and entry.get("name"):
+        identities.append((str(entry["name"]),))
+    main_field, *_ = MERGE_KEYS[key]
+    if entry.get(main_field) is not None:
+        fields = {"protocol": "TCP", **_without_nulls(entry)}
         identities.append(tuple(str(fields.get(name, "")).rstrip("/") for name in MERGE_KEYS[key]))
     return identities
 
@@ -118,7 +128,7 @@ def _refers_to(variable: Mapping[str, Any], others: list[Any]) -> bool:
     return "$(" in value and any(f"$({as_object(other).get('name')})" in value for other in others)
 
 
-def _given(document: Mapping[str, Any]) -> Document:
+def _without_nulls(document: Mapping[str, Any]) -> Document:
     return {key: value for key, value in document.items() if value is not None}
 
 
@@ -126,32 +136,33 @@ def _without(document: Mapping[str, Any], *keys: str) -> Document:
     return {key: value for key, value in document.items() if key not in keys}
 
 
-def _is_other_source(below: Mapping[str, Any], sources: Mapping[str, Any]) -> bool:
-    """Return whether one of some alternatives is of another kind than the one below, or needs nothing from it."""
-    return any(
-        kind not in below or all(as_object(source).get(field) is not None for field in _REQUIRED.get(kind, ()))
-        for kind, source in sources.items()
-    )
+def _replaces_source(below: Mapping[str, Any], sources: Mapping[str, Any]) -> bool:
+    """Return whether a template's source, such as a volume's ``secret``, is of a new kind, or complete by itself."""
+    for kind, source in sources.items():
+        is_complete = all(as_object(source).get(field) is not None for field in _REQUIRED.get(kind, ()))
+        if kind not in below or is_complete:
+            return True
+    return False
 
 
-def _is_volume(below: Mapping[str, Any], over: Mapping[str, Any]) -> bool:
+def _replaces_volume(below: Mapping[str, Any], over: Mapping[str, Any]) -> bool:
     sources = _without(over, "name")
-    # A larger /dev/shm stays in memory.
+    # A template that only sets a sizeLimit amends the emptyDir, so that a larger /dev/shm keeps `medium: Memory`.
     is_resized = "emptyDir" in below and {*sources} == {"emptyDir"} and {*as_object(over["emptyDir"])} == {"sizeLimit"}
-    return not is_resized and _is_other_source(below, sources)
+    return not is_resized and _replaces_source(below, sources)
 
 
-def _is_variable(below: Mapping[str, Any], over: Mapping[str, Any]) -> bool:
-    sources = _given(as_object(over.get("valueFrom")))
-    return not sources or _is_other_source(as_object(below.get("valueFrom")), sources)
+def _replaces_variable(below: Mapping[str, Any], over: Mapping[str, Any]) -> bool:
+    sources = _without_nulls(as_object(over.get("valueFrom")))
+    return not sources or _replaces_source(as_object(below.get("valueFrom")), sources)
 
 
-def _is_probe(below: Mapping[str, Any], over: Mapping[str, Any]) -> bool:
-    # A template that repeats the request is tuning that probe, and relies on its patience.
+def _replaces_probe(below: Mapping[str, Any], over: Mapping[str, Any]) -> bool:
+    # A template with the same path, or none, only tunes our probe. It amends it, and so keeps its long timeouts.
     path = as_object(below.get("httpGet")).get("path")
     if path is not None and "httpGet" in over and as_object(over["httpGet"]).get("path", path) == path:
         return False
-    return _is_other_source(below, {kind: over[kind] for kind in HANDLERS if kind in over})
+    return _replaces_source(below, {kind: over[kind] for kind in HANDLERS if kind in over})
 
 
 _Test = Callable[[Mapping[str, Any], Mapping[str, Any]], bool]
@@ -161,15 +172,15 @@ def _has(*fields: str) -> _Test:
     return lambda _, over: all(field in over for field in fields)
 
 
-_IS_COMPLETE: Final[Mapping[str, _Test]] = {
-    "env": _is_variable,
-    "volumes": _is_volume,
+_REPLACES: Final[Mapping[str, _Test]] = {
+    "env": _replaces_variable,
+    "volumes": _replaces_volume,
     "volumeMounts": _has("name"),
     "ports": _has("name", "containerPort"),
     "topologySpreadConstraints": _has("maxSkew", "labelSelector"),
-    "resourceClaims": lambda _, over: len(over) > 1,
+    "resourceClaims": lambda _, over: len(over) > 1,  # it has more than its name
     "seccompProfile": _has("type"),
     "appArmorProfile": _has("type"),
-    **dict.fromkeys((*PROBES, "postStart", "preStop"), _is_probe),
+    **dict.fromkeys((*PROBES, "postStart", "preStop"), _replaces_probe),
 }
 """By field: whether an object of a template, without its nulls, replaces the one below it."""

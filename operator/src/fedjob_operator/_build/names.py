@@ -19,6 +19,7 @@ MANAGER: Final = "fedjob-operator"
 NAME_LABEL: Final = "app.kubernetes.io/name"
 COMPONENT_LABEL: Final = "app.kubernetes.io/component"
 ORDINAL_LABEL: Final = f"{GROUP}/ordinal"
+"""Number of earlier pods with the same role and index."""
 POD_GROUP_LABEL: Final = f"{GROUP}/cohort"
 """Group of pods that a queue admits together."""
 KEY_LABEL: Final = f"{GROUP}/key"
@@ -45,15 +46,19 @@ def claim_name(job: FederatedJob, index: int = 0) -> str:
 
     The name is unique: a volume may outlive its job, and the next job of that name needs an empty one.
     """
+    # `status.volume` is set if the job continues the volume of an earlier one.
     if job.status.volume and index < len(job.status.volume.claims):
         return job.status.volume.claims[index]
     return job.spec.aggregator.storage.claim_name or unique_name(job, f"{PodRole.AGGREGATOR}-{index}")
 
 
 def client_claim_name(job: FederatedJob, volume: str, index: int) -> str:
-    """Return the name of a client's claim, under which a restored job finds it again."""
-    first = job.status.volume.job if job.status.volume else job.metadata.name
-    return f"{first}-{job.training_uid[:UID_CHARACTERS]}-{volume}-{index}"
+    """Return the name of a client's claim.
+
+    It has the name and the unique id of the job that began the training, so a restored job finds it again.
+    """
+    first_job = job.status.volume.job if job.status.volume else job.metadata.name
+    return f"{first_job}-{job.training_uid[:UID_CHARACTERS]}-{volume}-{index}"
 
 
 def service_name(job: FederatedJob) -> str:
@@ -104,7 +109,10 @@ def pod_labels(job: FederatedJob, role: PodRole, index: int, ordinal: int) -> di
 
 def selecting_labels(job_uid: str, role: str | None = None) -> dict[str, str]:
     """Return the labels that select a job's pods, or those of one role."""
-    return {JOB_UID_LABEL: job_uid, **({ROLE_LABEL: str(role)} if role else {})}
+    labels = {JOB_UID_LABEL: job_uid}
+    if role:
+        labels[ROLE_LABEL] = str(role)
+    return labels
 
 
 def owned(job: FederatedJob, api_version: str, kind: str, name: str, **fields: object) -> Document:

@@ -26,9 +26,10 @@ def hub_labels(federation: str) -> dict[str, str]:
 def egress_rules(aggregators: list[Document], peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
     """Return rules for DNS, the port of some aggregators, and the given peers."""
     dns_ports = [{"port": port, "protocol": protocol} for port in DNS_PORTS for protocol in ("UDP", "TCP")]
-    return [
+    rules: list[Document] = [
         {"to": [{"namespaceSelector": {}}, {"ipBlock": {"cidr": NODE_DNS}}], "ports": dns_ports},
         {"to": aggregators, "ports": [{"port": AGGREGATOR_PORT, "protocol": "TCP"}]},
-        # A rule with an empty list would allow all peers.
-        *([{"to": [dict(peer) for peer in peers]}] if peers else []),
     ]
+    if peers:  # a rule with an empty list would allow all peers
+        rules.append({"to": [dict(peer) for peer in peers]})
+    return rules

@@ -29,7 +29,7 @@ TERMINATION_LOG: Final = "/dev/termination-log"
 SCRATCH_SIZE: Final = "1Gi"
 """Limit of each emptyDir: /tmp, HOME and /dev/shm."""
 GRACE_SECONDS: Final = 5
-"""Time from SIGTERM to SIGKILL. Everything that counts is durable before."""
+"""Time from SIGTERM to SIGKILL. It can be short, since the programs store their state as they go."""
 VISIBLE_GPUS: Final = "NVIDIA_VISIBLE_DEVICES"
 
 
@@ -48,7 +48,7 @@ def program_container(
         **FIXED_HASH_SEED,
     }
     for key, value in environment.items():
-        variables |= as_variables(key, value)
+        variables |= as_variables(key, value)  # a value that is too long for one variable becomes several
     return {
         "name": name,
         "image": image,
@@ -60,8 +60,8 @@ def program_container(
             {"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"},
         ],
         "resources": dict(resources),
-        # Makes a pod ready once its program serves. A program answers the probe only when it is ready, so a slow start
-        # causes no Warning events. Nor does the end of a pod, unlike with a readiness probe.
+        # Makes a pod ready once its program serves. The program delays its answer until then, so a slow start causes no
+        # Warning events. A readiness probe would also cause some while the pod ends.
         "startupProbe": http_probe(
             READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=3600
         ),
@@ -92,7 +92,12 @@ def pod_spec(container: Document, volumes: list[Document], settings: JobSettings
     if settings.fs_group is not None:
         security |= {"fsGroup": settings.fs_group, "fsGroupChangePolicy": "OnRootMismatch"}
     scratch = {"tmp": {}, "home": {}, "shm": {"medium": "Memory"}}
-    claimed = {volume["name"] for volume in volumes}  # by `volumeClaimTemplates`
+    taken_names = {volume["name"] for volume in volumes}  # `volumeClaimTemplates` may replace a scratch volume
+    scratch_volumes = [
+        {"name": name, "emptyDir": {**options, "sizeLimit": SCRATCH_SIZE}}
+        for name, options in scratch.items()
+        if name not in taken_names
+    ]
     return {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
@@ -100,14 +105,7 @@ def pod_spec(container: Document, volumes: list[Document], settings: JobSettings
         "terminationGracePeriodSeconds": GRACE_SECONDS,
         "securityContext": security,
         "containers": [container],
-        "volumes": [
-            *(
-                {"name": name, "emptyDir": {**kind, "sizeLimit": SCRATCH_SIZE}}
-                for name, kind in scratch.items()
-                if name not in claimed
-            ),
-            *volumes,
-        ],
+        "volumes": [*scratch_volumes, *volumes],
     }
 
 
@@ -118,18 +116,17 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
         ValueError: The spec or that container is missing or invalid, or the program could not work in the pod.
     """
     generated_container = spec["containers"][0]
-    policy = spec["restartPolicy"]
-    generated_container["env"] = [
-        _literal(variable) for variable in generated_container["env"]
-    ]  # those of templates may refer to others
+    restart_policy = spec["restartPolicy"]
+    # Only our own values are escaped: those of templates may refer to other variables.
+    generated_container["env"] = [_literal(variable) for variable in generated_container["env"]]
     generated_container["env"].append(
         {"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}
     )
-    templates = _defaults(generated_container["name"], settings), template or {}
-    give_way(spec, templates)
+    templates = _chart_template(generated_container["name"], settings), template or {}
+    give_way(spec, templates)  # removes the defaults that contradict them
     pod: Document = reduce(merged, templates, {"spec": spec})
-    spec = _required(pod.get("spec"), "template.spec")
-    spec["restartPolicy"] = policy
+    spec = _checked_object(pod.get("spec"), "template.spec")
+    spec["restartPolicy"] = restart_policy  # templates cannot change it
     container = next(
         (item for item in entries(spec.get("containers")) if item.get("name") == generated_container["name"]), None
     )
@@ -144,10 +141,10 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
 
 def annotations_of(metadata: Mapping[str, Any]) -> Document:
     """Return the annotations of a template; raise `ValueError` if they are no object."""
-    return _required(metadata.get("annotations") or {}, "template.metadata.annotations")
+    return _checked_object(metadata.get("annotations") or {}, "template.metadata.annotations")
 
 
-def _required(value: object, path: str) -> Document:
+def _checked_object(value: object, path: str) -> Document:
     """Return an object of a template.
 
     Raises:
@@ -163,7 +160,7 @@ def _literal(variable: Document) -> Document:
     return {**variable, "value": variable["value"].replace("$", "$$")} if "value" in variable else variable
 
 
-def _defaults(container: str, settings: JobSettings) -> Document:
+def _chart_template(container: str, settings: JobSettings) -> Document:
     """Return the template of all jobs, without the container of the other program."""
     template = dict(settings.template)
     spec: Any = template.get("spec")
@@ -180,15 +177,17 @@ def _hide_gpus(container: Document) -> None:
     If NVIDIA's runtime is the default of the node, the container would see all of them.
     """
     path = "template.spec.containers"
-    resources = _required(container.get("resources", {}), f"{path}.resources")
+    resources = _checked_object(container.get("resources", {}), f"{path}.resources")
     requested = [
         name
         for kind in ("limits", "requests")
-        for name in _required(resources.get(kind, {}), f"{path}.resources.{kind}")
+        for name in _checked_object(resources.get(kind, {}), f"{path}.resources.{kind}")
     ]
     variables = container.get("env", [])
     if not isinstance(variables, list):
         raise ValueError(f"{path}.env is {type(variables).__name__}, not a list")  # noqa: TRY004 - bad input, not a bug
     is_set = any(as_object(item).get("name") == VISIBLE_GPUS for item in variables)
-    if not is_set and not resources.get("claims") and not any("/" in name for name in requested):
+    has_extended_resource = any("/" in name for name in requested)  # such as nvidia.com/gpu
+    requests_device = has_extended_resource or resources.get("claims")
+    if not is_set and not requests_device:
         container["env"] = [*variables, {"name": VISIBLE_GPUS, "value": "void"}]

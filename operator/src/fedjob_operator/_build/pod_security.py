@@ -11,12 +11,12 @@ from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import as_object, entries
 
 _CONTAINERS: Final = ("initContainers", "containers", "ephemeralContainers")
-_HOOKS: Final = ("livenessProbe", "readinessProbe", "startupProbe")
-_HANDLERS: Final = ("postStart", "preStop")
-_PROFILES: Final = ("RuntimeDefault", "Localhost")
+_PROBES: Final = ("livenessProbe", "readinessProbe", "startupProbe")
+_LIFECYCLE_HOOKS: Final = ("postStart", "preStop")
+_ALLOWED_PROFILES: Final = ("RuntimeDefault", "Localhost")
 _SELINUX_TYPES: Final = ("container_t", "container_init_t", "container_kvm_t", "container_engine_t")
 _APPARMOR_ANNOTATION: Final = "container.apparmor.security.beta.kubernetes.io/"
-_VOLUMES: Final = (
+_RESTRICTED_VOLUME_TYPES: Final = (
     "configMap",
     "csi",
     "downwardAPI",
@@ -42,7 +42,7 @@ _BASELINE_CAPABILITIES: Final = (
     "SETUID",
     "SYS_CHROOT",
 )
-_SYSCTLS: Final = (
+_ALLOWED_SYSCTLS: Final = (
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
     "net.ipv4.ip_local_reserved_ports",
@@ -69,11 +69,13 @@ def check_allowed(pod: dict[str, Any], namespace: str, settings: JobSettings) ->
     Raises:
         ValueError: It is not allowed; names the field.
     """
-    named = {str(pod["spec"].get(key)) for key in ("serviceAccountName", "serviceAccount") if pod["spec"].get(key)}
+    account_fields = ("serviceAccountName", "serviceAccount")
+    named_accounts = {str(pod["spec"][key]) for key in account_fields if pod["spec"].get(key)}
+    used_accounts = named_accounts or {"default"}
     operator_account = settings.operator_account
-    if operator_account and namespace == operator_account.namespace and operator_account.name in (named or {"default"}):
+    if operator_account and namespace == operator_account.namespace and operator_account.name in used_accounts:
         raise ValueError(f"spec.serviceAccountName: {operator_account.name} belongs to the operator; use another one")
-    if settings.service_accounts is not None and (others := named - settings.service_accounts):
+    if settings.service_accounts is not None and (others := named_accounts - settings.service_accounts):
         allowed = ", ".join(sorted(settings.service_accounts)) or "none"
         raise ValueError(
             f"spec.serviceAccountName: {', '.join(sorted(others))} is not allowed, only {allowed}; an administrator "
@@ -81,10 +83,9 @@ def check_allowed(pod: dict[str, Any], namespace: str, settings: JobSettings) ->
         )
     level = settings.pod_security
     if violation := next(violations(pod, level, settings.extra_volume_types), None):
-        value = (
-            "jobs.extraVolumeTypes or jobs.podSecurity" if violation.startswith("spec.volumes") else "jobs.podSecurity"
-        )
-        remedy = f"an administrator can allow it with the chart's value {value}"
+        is_about_volume = violation.startswith("spec.volumes")
+        chart_value = "jobs.extraVolumeTypes or jobs.podSecurity" if is_about_volume else "jobs.podSecurity"
+        remedy = f"an administrator can allow it with the chart's value {chart_value}"
         raise ValueError(f'{violation} (Pod Security Standard "{level}"); {remedy}')
 
 
@@ -99,85 +100,97 @@ def violations(pod: Mapping[str, Any], level: str = "restricted", volume_types: 
     if level == "privileged":
         return
     spec = as_object(pod.get("spec"))
-    is_strict = level == "restricted"
+    is_restricted = level == "restricted"
     for key in ("hostNetwork", "hostPID", "hostIPC"):
         if spec.get(key):
             yield f"spec.{key}: true is not allowed"
-    yield from _of_volumes(spec, volume_types, is_strict=is_strict)
+    yield from _volume_violations(spec, volume_types, is_restricted=is_restricted)
     context = as_object(spec.get("securityContext"))
-    yield from _of_context(context, "spec.securityContext", is_strict=is_strict)
+    yield from _context_violations(context, "spec.securityContext", is_restricted=is_restricted)
     for sysctl in entries(context.get("sysctls")):
-        if sysctl.get("name") not in _SYSCTLS:
+        if sysctl.get("name") not in _ALLOWED_SYSCTLS:
             yield f"spec.securityContext.sysctls: {sysctl.get('name')} is not allowed"
     for name, profile in as_object(as_object(pod.get("metadata")).get("annotations")).items():
         if name.startswith(_APPARMOR_ANNOTATION) and profile == "unconfined":
             yield f"metadata.annotations: {name}: {profile} is not allowed"
     for kind in _CONTAINERS:
         for container in entries(spec.get(kind)):
-            yield from _of_container(container, spec, f"spec.{kind}[{container.get('name')}]", is_strict=is_strict)
+            where = f"spec.{kind}[{container.get('name')}]"
+            yield from _container_violations(container, spec, where, is_restricted=is_restricted)
 
 
-def _of_volumes(spec: Mapping[str, Any], allowed: Collection[str], *, is_strict: bool) -> Iterator[str]:
+def _volume_violations(spec: Mapping[str, Any], allowed: Collection[str], *, is_restricted: bool) -> Iterator[str]:
     for volume in entries(spec.get("volumes")):
         for kind in sorted(key for key, source in volume.items() if key != "name" and source is not None):
-            is_forbidden = kind not in _VOLUMES if is_strict else kind == "hostPath"
+            is_forbidden = (kind not in _RESTRICTED_VOLUME_TYPES) if is_restricted else (kind == "hostPath")
             if is_forbidden and kind not in allowed:
                 yield f"spec.volumes[{volume.get('name')}].{kind} is not allowed"
 
 
-def _of_container(
-    container: Mapping[str, Any], spec: Mapping[str, Any], where: str, *, is_strict: bool
+def _container_violations(
+    container: Mapping[str, Any], spec: Mapping[str, Any], where: str, *, is_restricted: bool
 ) -> Iterator[str]:
     container_context = as_object(container.get("securityContext"))
     path = f"{where}.securityContext"
-    yield from _of_context(container_context, path, is_strict=is_strict)
+    yield from _context_violations(container_context, path, is_restricted=is_restricted)
     if container_context.get("privileged"):
         yield f"{path}.privileged: true is not allowed"
-    if (container_context.get("procMount") or "Default") != "Default" and (
-        is_strict or spec.get("hostUsers") is not False
-    ):
-        yield f"{path}.procMount: {container_context['procMount']} is not allowed"
-    allowed = ("NET_BIND_SERVICE",) if is_strict else _BASELINE_CAPABILITIES
-    if added := set(_strings(as_object(container_context.get("capabilities")).get("add"))).difference(allowed):
-        yield f"{path}.capabilities.add: {', '.join(sorted(added))} is not allowed"
-    if is_strict:
+    proc_mount = container_context.get("procMount") or "Default"
+    has_user_namespace = spec.get("hostUsers") is False
+    may_unmask_proc = has_user_namespace and not is_restricted
+    if proc_mount != "Default" and not may_unmask_proc:
+        yield f"{path}.procMount: {proc_mount} is not allowed"
+    allowed = ("NET_BIND_SERVICE",) if is_restricted else _BASELINE_CAPABILITIES
+    added = _strings(as_object(container_context.get("capabilities")).get("add"))
+    if forbidden := set(added).difference(allowed):
+        yield f"{path}.capabilities.add: {', '.join(sorted(forbidden))} is not allowed"
+    if is_restricted:
         yield from _missing_restrictions(container_context, as_object(spec.get("securityContext")), path)
     for port in entries(container.get("ports")):
         if port.get("hostPort"):
             yield f"{where}.ports.hostPort: {port['hostPort']} is not allowed"
-    yield from _of_hooks(container, where)
+    yield from _handler_violations(container, where)
 
 
-def _missing_restrictions(own: Mapping[str, Any], pod: Mapping[str, Any], path: str) -> Iterator[str]:
-    if own.get("allowPrivilegeEscalation") is not False:
+def _missing_restrictions(
+    container_context: Mapping[str, Any], pod_context: Mapping[str, Any], path: str
+) -> Iterator[str]:
+    """Yield the settings that ``restricted`` demands of a container, and that it neither has nor inherits."""
+    if container_context.get("allowPrivilegeEscalation") is not False:
         yield f"{path}.allowPrivilegeEscalation must be false"
-    if "ALL" not in _strings(as_object(own.get("capabilities")).get("drop")):
+    if "ALL" not in _strings(as_object(container_context.get("capabilities")).get("drop")):
         yield f"{path}.capabilities.drop must include ALL"
-    if not (pod if own.get("runAsNonRoot") is None else own).get("runAsNonRoot"):
+    runs_as_non_root = container_context.get("runAsNonRoot")
+    if runs_as_non_root is None:
+        runs_as_non_root = pod_context.get("runAsNonRoot")
+    if not runs_as_non_root:
         yield f"{path}.runAsNonRoot must be true"
-    if not (own.get("seccompProfile") or pod.get("seccompProfile")):
+    if not (container_context.get("seccompProfile") or pod_context.get("seccompProfile")):
         yield f"{path}.seccompProfile must be set"
 
 
-def _of_hooks(container: Mapping[str, Any], where: str) -> Iterator[str]:
+def _handler_violations(container: Mapping[str, Any], where: str) -> Iterator[str]:
     lifecycle = as_object(container.get("lifecycle"))
-    for handler in [*(container.get(key) for key in _HOOKS), *(lifecycle.get(key) for key in _HANDLERS)]:
+    probes = [container.get(key) for key in _PROBES]
+    hooks = [lifecycle.get(key) for key in _LIFECYCLE_HOOKS]
+    for handler in (*probes, *hooks):
         for call in ("httpGet", "tcpSocket"):
             if host := as_object(as_object(handler).get(call)).get("host"):
                 yield f"{where}: a probe or hook of host {host} is not allowed"
 
 
-def _of_context(context: Mapping[str, Any], path: str, *, is_strict: bool) -> Iterator[str]:
+def _context_violations(context: Mapping[str, Any], path: str, *, is_restricted: bool) -> Iterator[str]:
     """Check the fields that the security contexts of pods and containers share."""
-    if is_strict and context.get("runAsUser") == 0:
+    if is_restricted and context.get("runAsUser") == 0:
         yield f"{path}.runAsUser: 0 is not allowed"
     for key in ("seccompProfile", "appArmorProfile"):
         profile = context.get(key)
-        if profile is not None and as_object(profile).get("type") not in _PROFILES:
+        if profile is not None and as_object(profile).get("type") not in _ALLOWED_PROFILES:
             yield f"{path}.{key}.type: {as_object(profile).get('type')} is not allowed"
     selinux = as_object(context.get("seLinuxOptions"))
     for key in ("user", "role", "type"):
-        if selinux.get(key) and not (key == "type" and selinux[key] in _SELINUX_TYPES):
+        is_allowed_type = key == "type" and selinux.get(key) in _SELINUX_TYPES
+        if selinux.get(key) and not is_allowed_type:
             yield f"{path}.seLinuxOptions.{key}: {selinux[key]} is not allowed"
     if as_object(context.get("windowsOptions")).get("hostProcess"):
         yield f"{path}.windowsOptions.hostProcess: true is not allowed"

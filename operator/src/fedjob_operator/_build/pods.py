@@ -2,6 +2,9 @@
 
 The Kubernetes adapter calls `build_pod` for each pod that the decision asks for, and for a dry run before it accepts a
 job. A pod is our restricted default, with the chart's template and then the job's merged over it.
+
+Members, the clients of a group with ``external``, have no pods; they register at the aggregator with a token. A ledger
+is the file in which a client keeps its spent budget of differential privacy.
 """
 
 import json
@@ -94,8 +97,8 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         body = _client(job, action, settings, gpus=section.gpus)
         template = section.template
         annotations = {}
-        told = gpus_variable(section.gpus or gpus_of(template))
-        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in told.items()]
+        gpu_variables = gpus_variable(section.gpus or gpus_of(template))
+        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in gpu_variables.items()]
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
     pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
@@ -104,12 +107,14 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
     # Templates cannot change the identity and the owner of a pod.
     template_metadata = as_object(pod.get("metadata"))
-    slot = (action.role, action.index, action.ordinal)
-    pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
+    name = pod_name(job.metadata.name, action.role, action.index, action.ordinal)
+    pod = owned(job, "v1", "Pod", name, spec=pod["spec"])
     metadata = pod["metadata"]
-    labels, queue_annotations = queue_metadata(job, action)
-    metadata["labels"] = {**labels, **as_object(template_metadata.get("labels")), **pod_labels(job, *slot)}
-    metadata["labels"] |= {TLS_LABEL: "true"} if has_tls(job.spec) else {}
+    queue_labels, queue_annotations = queue_metadata(job, action)
+    identity_labels = pod_labels(job, action.role, action.index, action.ordinal)
+    metadata["labels"] = {**queue_labels, **as_object(template_metadata.get("labels")), **identity_labels}
+    if has_tls(job.spec):
+        metadata["labels"][TLS_LABEL] = "true"
     if template_metadata.get("finalizers"):
         metadata["finalizers"] = template_metadata["finalizers"]
     if annotations := {**queue_annotations, **annotations_of(template_metadata), **annotations}:
@@ -125,12 +130,15 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     Raises:
         ValueError: As `build_pod`.
     """
-    start = f"https://{PodRole.AGGREGATOR}@" if has_tls(job.spec) else "http://"  # any of them may answer
-    root = f"{start}{service_host(job)}:{AGGREGATOR_PORT}"
+    # The name before the @ is what the caller verifies. It has no index, since any aggregator may answer.
+    prefix = f"https://{PodRole.AGGREGATOR}@" if has_tls(job.spec) else "http://"
+    root = f"{prefix}{service_host(job)}:{AGGREGATOR_PORT}"
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
-    body = _client_spec(job, 0, container, code_volumes(code_of(job, 0), container), settings)
+    first_client = 0  # like the evaluator, they have its trainer and code
+    volumes = code_volumes(code_of(job, first_client), container)
+    body = _client_spec(job, first_client, container, volumes, settings)
     body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     template_metadata = as_object(pod.get("metadata"))
@@ -177,9 +185,8 @@ def _with_templates(
     if has_tls(job.spec):
         _require_tls(generated_container, serves=role != SERVER_ROLE)
     pod, container = templated(spec, template, settings)
-    if (
-        job.spec.object_store and generated_container["name"] == CLIENT_CONTAINER
-    ):  # after the templates, which would replace the list
+    if job.spec.object_store and generated_container["name"] == CLIENT_CONTAINER:
+        # This comes after the templates, since their `envFrom` would replace ours.
         secret = {"secretRef": {"name": job.spec.object_store.secret_ref.name}}
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
     check_allowed(pod, job.metadata.namespace, settings)
@@ -195,11 +202,7 @@ def _require_tls(container: Document, *, serves: bool) -> None:
 
 
 def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
-    """Refuse a template that sets other GPUs than ``gpus``.
-
-    Raises:
-        ValueError: It does.
-    """
+    """Raise `ValueError` if a template sets other GPUs than the field ``gpus``."""
     others = {name: value for name, value in gpu_limits(template).items() if (name, value) != (GPU_RESOURCE, str(gpus))}
     if gpus and others:
         name, value = next(iter(others.items()))
@@ -207,24 +210,24 @@ def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
 
 
 def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
-    origin = None if job.status.volume else job.spec.model.init_from
+    continues_earlier_job = job.status.volume is not None
+    init_from = job.spec.model.init_from
     model_file = None
-    if origin is not None:
-        model_file = origin.claim.mounted_path if origin.claim else origin.file
+    if init_from is not None and not continues_earlier_job:
+        model_file = init_from.claim.mounted_path if init_from.claim else init_from.file
     config = client_config(job, role=action.role, index=action.index, model_file=model_file, as_host=True)
     resources = settings.client.resources
     if gpus:  # a request of an extended resource has to equal its limit
         resources = merged(resources, {kind: {GPU_RESOURCE: str(gpus)} for kind in ("limits", "requests")})
     container = _client_container(job, config, resources, settings)
-    # The kubelet drops its reason for stopping a pod that exits with 0, and Kueue only accepts replacements for failed
-    # pods.
+    # A stopped client must not exit with 0. The kubelet would drop its reason for the stop, and Kueue only accepts
+    # replacements for failed pods.
     container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
     claims = client_claims(job, action.index) if action.role is PodRole.CLIENT else {}
     has_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD)
     templates = client_group(job, action.index).volume_claim_templates
-    if not has_ledger and all(
-        as_object(template.get("metadata")).get("name") != STATE_VOLUME for template in templates
-    ):
+    has_state_template = any(as_object(template.get("metadata")).get("name") == STATE_VOLUME for template in templates)
+    if not has_ledger and not has_state_template:
         claims.pop(STATE_VOLUME, None)  # `with_state_volume` adds it, if the templates leave a need for it
     volumes = [
         {"name": volume, "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
@@ -232,8 +235,8 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
     ]
     if STATE_VOLUME in claims and has_ledger:
         container["volumeMounts"].append({"name": STATE_VOLUME, "mountPath": STATE_FOLDER})
-        is_first = action.ordinal == 0 or action.follows_refusals
-        variables = ledger_variables(job, is_first_pod=is_first and job.status.volume is None)
+        is_first = action.ordinal == 0 or action.follows_refusals  # or nodes have refused all earlier pods
+        variables = ledger_variables(job, is_first_pod=is_first and not continues_earlier_job)
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
     volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
     return _client_spec(job, action.index, container, volumes, settings)
@@ -266,15 +269,17 @@ def _client_container(
     images = job.status.images or Images()
     code = code_of(job, config.index)
     needs_torch = code is not None or _trainer_rules(job, config.index).uses_torch
-    default = (images.client_torch if needs_torch else None) or images.client or settings.client.image
-    if code and not code.fallback:
+    default_image = images.client or settings.client.image
+    if needs_torch and images.client_torch:
+        default_image = images.client_torch
+    if code and not code.fallback:  # a client that is too old to unpack code refuses this field
         config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
     # that hang.
     return program_container(
         name=CLIENT_CONTAINER,
         # The evaluator's index is 0, so it has the image of that client's group.
-        image=client_group(job, config.index).image or default,
+        image=client_group(job, config.index).image or default_image,
         port=CLIENT_PORT,
         resources=resources,
         environment={
@@ -291,14 +296,17 @@ def _client_container(
 def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Document:
     has_standbys = job.spec.aggregator.replicas > 1
     external = external_groups(job)
-    images = job.status.images
+    images = job.status.images or Images()
     environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.training_uid, **algorithm_variables(job)}
-    external = None if job.spec.aggregator.storage.read_only else external
-    environment |= {"FEDJOB_REPLICA": replica_name(index)} if has_standbys else {}
-    environment |= {EXTERNAL_GROUPS_VARIABLE: external.model_dump_json(by_alias=True)} if external else {}
+    if job.spec.aggregator.storage.read_only:  # it does not train, so no member may register
+        external = None
+    if has_standbys:
+        environment["FEDJOB_REPLICA"] = replica_name(index)
+    if external:
+        environment[EXTERNAL_GROUPS_VARIABLE] = external.model_dump_json(by_alias=True)
     container = program_container(
         name=AGGREGATOR_CONTAINER,
-        image=(images.aggregator if images else None) or settings.aggregator.image,
+        image=images.aggregator or settings.aggregator.image,
         port=AGGREGATOR_PORT,
         resources=settings.aggregator.resources,
         environment=environment,
@@ -309,7 +317,8 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
         volumes += _initial_model_volumes(job, container)
     volumes += code_volumes(aggregator_code(job), container)
-    volumes += _registration_tokens(job, container) if external and not federation_of(job.spec) else []
+    if external and not federation_of(job.spec):
+        volumes += _registration_tokens(job, container)
     spec = pod_spec(container, volumes, settings)
     if has_standbys:
         spec |= spreading(job, PodRole.AGGREGATOR, settings.template, job.spec.aggregator.template)

@@ -1,8 +1,8 @@
 """Labels and annotations for Kueue.
 
-In a queue, clients and evaluator are one group that is admitted as a whole. On-demand pods are admitted one by one, as
-they never all exist at the same time. The aggregator is in no queue: it serves the model after the other pods are gone,
-and would keep the quota of the group until then.
+In a queue, clients and evaluator are one group that is admitted as a whole. With ``clientPods: PerRound``, pods are
+admitted one by one, as they never all exist at the same time. The aggregator is in no queue: it serves the model after
+the other pods are gone, and would keep the quota of the group until then.
 """
 
 from math import ceil
@@ -28,15 +28,15 @@ until others replace them."""
 
 def queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str], dict[str, str]]:
     """Return the labels and annotations of a pod whose job is in a queue."""
-    labels = job.metadata.labels
-    if action.role is PodRole.AGGREGATOR or QUEUE_LABEL not in labels:
+    job_labels = job.metadata.labels
+    if action.role is PodRole.AGGREGATOR or QUEUE_LABEL not in job_labels:
         return {}, {}
-    passed = {name: labels[name] for name in (QUEUE_LABEL, PRIORITY_LABEL) if name in labels}
+    labels = {name: job_labels[name] for name in (QUEUE_LABEL, PRIORITY_LABEL) if name in job_labels}
     if not is_admitted_together(job):
-        return passed, {}
-    # Members have no replicas, and no pods.
-    clients = sum(ceil((item.replicas or 0) / clients_per_pod(item)) for item in job.spec.client_groups)
-    group = str(action.pod_group or 0)
-    total = clients + (1 if needs_evaluator(job) else 0)
-    passed |= {GROUP_NAME_LABEL: unique_name(job, group), POD_GROUP_LABEL: group}
-    return passed, {TOTAL_ANNOTATION: str(total), RETRIABLE_ANNOTATION: "false"}
+        return labels, {}
+    # Clients outside the cluster have no replicas, and no pods.
+    client_pods = sum(ceil((group.replicas or 0) / clients_per_pod(group)) for group in job.spec.client_groups)
+    total_pods = client_pods + (1 if needs_evaluator(job) else 0)
+    pod_group = str(action.pod_group or 0)
+    labels |= {GROUP_NAME_LABEL: unique_name(job, pod_group), POD_GROUP_LABEL: pod_group}
+    return labels, {TOTAL_ANNOTATION: str(total_pods), RETRIABLE_ANNOTATION: "false"}

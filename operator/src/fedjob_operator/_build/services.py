@@ -22,9 +22,9 @@ def aggregator_service(job: FederatedJob) -> Document:
 def server_service(job: FederatedJob, serving: Serving) -> Document:
     """Return the Service in front of the job's model servers.
 
-    It has only the cluster's primary family: they run the user's image, whose program may not listen on IPv6.
+    It has only the cluster's primary IP family: they run the user's image, whose program may not listen on IPv6.
     """
-    return _service(job, serving.service, SERVER_ROLE, CLIENT_PORT, {})
+    return _service(job, serving.service, SERVER_ROLE, CLIENT_PORT, extra={})
 
 
 def _service(job: FederatedJob, name: str, role: str, port: int, extra: Document) -> Document:

@@ -14,22 +14,30 @@ from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 def with_state_volume(spec: Document, claim: str | None) -> Document:
     """Complete a pod's spec after its templates. Without a ``claim``, tell the client that its folder is temporary."""
     container = next(item for item in entries(spec.get("containers")) if item.get("name") == CLIENT_CONTAINER)
-    values = {str(item.get("name")): item.get("value") for item in entries(container.get("env"))}
-    folder = str(values.get("FEDJOB_STATE_DIR") or "").rstrip("/")
+    variables = {str(item.get("name")): item.get("value") for item in entries(container.get("env"))}
+    folder = str(variables.get("FEDJOB_STATE_DIR") or "").rstrip("/")
     mounts = {str(item.get("mountPath")).rstrip("/"): item for item in entries(container.get("volumeMounts"))}
-    above = max((path for path in mounts if f"{folder}/".startswith(f"{path}/")), key=len, default="")
-    name = as_object(mounts.get(above)).get("name")
-    volume = next((item for item in entries(spec.get("volumes")) if item.get("name") == name), {})
-    if _lasts(volume):
+    enclosing_paths = [path for path in mounts if f"{folder}/".startswith(f"{path}/")]
+    innermost_path = max(enclosing_paths, key=len, default="")
+    enclosing_volume = _volume_named(spec, as_object(mounts.get(innermost_path)).get("name"))
+    if _outlives_pod(enclosing_volume):
         return spec
-    default = {"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": claim}} if claim else {}
-    volume = next((item for item in entries(spec.get("volumes")) if item.get("name") == STATE_VOLUME), default)
-    if not _lasts(volume) or not folder.startswith("/") or "$" in folder or folder in mounts:
+    volume = _volume_named(spec, STATE_VOLUME)
+    if not volume and claim:
+        volume = {"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": claim}}
+    # A mount needs an absolute path that is still free. The kubelet expands $(NAME) in a variable, but not there.
+    can_mount = folder.startswith("/") and "$" not in folder and folder not in mounts
+    if not _outlives_pod(volume) or not can_mount:
         variable = {"name": TEMPORARY_STATE_VARIABLE, "value": "1"}
         return merged(spec, {"containers": [{"name": CLIENT_CONTAINER, "env": [variable]}]})
     mounted = {"name": CLIENT_CONTAINER, "volumeMounts": [{"name": STATE_VOLUME, "mountPath": folder}]}
     return merged(spec, {"containers": [mounted], "volumes": [volume]})
 
 
-def _lasts(volume: Document) -> bool:
+def _volume_named(spec: Document, name: object) -> Document:
+    return next((volume for volume in entries(spec.get("volumes")) if volume.get("name") == name), {})
+
+
+def _outlives_pod(volume: Document) -> bool:
+    """Return whether a volume has a source, other than the two that are deleted with their pod."""
     return any(source is not None for kind, source in volume.items() if kind not in ("name", "emptyDir", "ephemeral"))

@@ -2,6 +2,9 @@
 
 A step is any request for work: the initial model, a training, the survey or an evaluation. The HTTP adapter translates
 it here if the client has not listed the steps that it knows.
+
+Released means in the form of those releases. A host is a pod with several clients. A party is a pod in secure
+aggregation, which masks its answers.
 """
 
 from collections.abc import Mapping
@@ -43,6 +46,7 @@ _REQUESTS: Final[Mapping[Purpose, tuple[type[Message], ...]]] = {
     Purpose.EVALUATION: (EvaluateTask, HostEvaluateTask, SecureEvaluateTask),
     Purpose.SURVEY: (SurveyTask, HostSurveyTask, SecureSurveyTask),
 }
+"""By purpose: the requests for a single client, a host and a party."""
 
 
 def released_task(step: StepTask, *, is_host: bool) -> Message:
@@ -50,34 +54,46 @@ def released_task(step: StepTask, *, is_host: bool) -> Message:
     single, hosted, masked = _REQUESTS[step.purpose]
     unmasked = hosted if is_host else single
     kind = masked if step.masked_attempt else unmasked
-    fields: dict[str, Any] = dict(step) | dict(step.question or ()) | (step.about_model() if step.base else {})
+    # Collect all that any released request has. The last line picks the fields of this one.
+    fields: dict[str, Any] = dict(step) | dict(step.question or ())
+    if step.base:
+        fields |= step.about_model()
     fields |= {"attempt": step.masked_attempt, "ready_url": step.sum_url}
-    if step.destination and step.round == 0:
+    if step.destination and step.round == 0:  # an upload in round 0 is the initial model
         kind = InitTask
-    elif step.destination and kind is not single:  # it appends the index of each client
+    elif step.destination and kind is not single:  # a host or party appends the index of each client itself
         urls = {
-            name: getattr(step.destination, name).rpartition("/")[0] + "/" for name in ("upload_url", "failure_url")
+            "upload_url": _without_index(step.destination.upload_url),
+            "failure_url": _without_index(step.destination.failure_url),
         }
         fields["destination"] = step.destination.model_copy(update=urls)
     return kind(**{name: fields[name] for name in kind.model_fields})
 
 
+def _without_index(url: str) -> str:
+    folder, _, _index = url.rpartition("/")
+    return f"{folder}/"
+
+
 def step_view(step: StepTask, answer: Message) -> StepView:
-    """Return the view of a statistic from its released answer."""
+    """Convert the released answer to a survey or an evaluation to the current form."""
     party = answer if isinstance(answer, PartyView) and answer.ready else None
     views = answer.clients if isinstance(answer, HostEvaluations | Summaries) else dict.fromkeys(step.clients, answer)
     answers = {client: converted for client, view in views.items() if (converted := _client_answer(view))}
-    state = TaskState.REPORTED if party or len(answers) == len(step.clients) else TaskState.TRAINING
+    is_complete = party is not None or len(answers) == len(step.clients)
+    state = TaskState.REPORTED if is_complete else TaskState.TRAINING
     return StepView(purpose=step.purpose, round=step.round, state=state, answers=answers, party=party)
 
 
 def _client_answer(view: Message) -> ClientAnswer | None:
+    """Return a client's result or failure; ``None`` if it has neither yet, or masks its result."""
     match view:
         case EvaluationView(state=EvaluationState.DONE):
             return ClientAnswer(value=view)
         case SurveyView() if view.summary is not None:
             return ClientAnswer(value=view.summary)
         case EvaluationView(state=EvaluationState.FAILED) | SurveyView() | PartyView(reason=str()):
-            return ClientAnswer(reason=view.reason, message=view.message and view.message[:MAX_MESSAGE])
+            message = None if view.message is None else view.message[:MAX_MESSAGE]
+            return ClientAnswer(reason=view.reason, message=message)
         case _:
             return None

@@ -1,4 +1,11 @@
-"""Released names of the survey and the evaluation. Only `fedjob_protocol._compat.old_names` imports this."""
+"""Keep the classes and functions working that earlier releases had for the survey and the evaluation.
+
+Each had its own actions and observations; the current code asks for both with a `StepTask`, and keeps the answers in
+``Observed.replies``. Only `fedjob_protocol._compat.old_names` imports this, when a user's code asks for an old name.
+
+The survey asks each client for a summary of its data. A host is a pod with several clients, and a party is a pod in
+secure aggregation. An incarnation identifies one run of a pod's program.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -32,7 +39,7 @@ class Evaluate(AskClients):
     """Ask the evaluator or a client to evaluate a committed model, at the released route."""
 
     KEY = "evaluate/{0.pod.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"
-    key = property(KEY.format)
+    key = property(KEY.format)  # the action's identity: `KEY` with the action as {0}
     task: Any
 
 
@@ -66,8 +73,8 @@ def _step_task(task: SurveyTask | EvaluateTask | StepTask, client: int) -> StepT
 def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:
     """Return the calls that ask the ready ones among some clients to evaluate a model."""
     calls = []
-    for pod, share in by_pod(context, clients):
-        pod_task = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
+    for pod, hosted in by_pod(context, clients):
+        pod_task = HostEvaluateTask(**dict(task), clients=tuple(hosted[:MAX_ASKED])) if is_host(context, pod) else task
         calls.append(Evaluate(pod=pod, task=with_columns(context, pod, pod_task)))
     return tuple(calls)
 
@@ -75,8 +82,8 @@ def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) ->
 def surveys(context: Context, clients: Iterable[int], task: SurveyTask) -> tuple[AskSummary, ...]:
     """Return the calls that ask the ready ones among some clients for the summaries of their tables."""
     calls = []
-    for pod, share in by_pod(context, clients):
-        pod_task = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
+    for pod, hosted in by_pod(context, clients):
+        pod_task = HostSurveyTask(**dict(task), clients=tuple(hosted[:MAX_SURVEYED])) if is_host(context, pod) else task
         calls.append(AskSummary(pod=pod, task=pod_task))
     return tuple(calls)
 
@@ -95,15 +102,16 @@ def inputs(
 ) -> Inputs | Step:
     """Return what the parties of some clients have answered, or the step that begins the sum."""
     statistic = STATISTICS[purpose]
-    # Only its round matters: ``task`` makes the requests.
+    # A placeholder, of which only the round is read: the requests come from ``task``.
     model = ModelReference(round=number, digest="sha256:" + "0" * 64) if statistic.measures_model else None
     collector = Collector(context, statistic, Inquiry(question=statistic.question_type(), is_masked=True, model=model))
-    if step := collector.intend():
+    if step := collector.intend():  # the sum has to be in the status before any party is asked
         return step
     progress = collector.inputs(collector.collect(list(clients)))
     name = progress.name
     calls: Any = tuple(
-        AskParty(pod=at.pod, sum=name, task=task(at.pod, at.task.clients, name.attempt)) for at in progress.calls
+        AskParty(pod=call.pod, sum=name, task=task(call.pod, call.task.clients, name.attempt))
+        for call in progress.calls
     )
     return replace(progress, calls=calls)
 
@@ -111,12 +119,14 @@ def inputs(
 def observed_field(seen: Observed, name: str) -> dict[str, Any]:
     """Return ``summaries``, ``host_summaries`` or ``parties``, by incarnation."""
     values: dict[str, Any] = {}
-    for (_, index), reply in (item for replies in seen.replies.values() for item in replies.items()):
+    all_replies = (item for replies in seen.replies.values() for item in replies.items())
+    for (_role, index), reply in all_replies:
         task = reply.task
         client_answer = reply.answer
         pod = reply.incarnation
         if name == "parties":
-            values |= {pod: reply.party} if reply.party else {}
+            if reply.party:
+                values[pod] = reply.party
         elif task and client_answer and task.purpose is Purpose.SURVEY:
             view = SurveyView(
                 question=task.question,
@@ -124,29 +134,37 @@ def observed_field(seen: Observed, name: str) -> dict[str, Any]:
                 reason=client_answer.reason,
                 message=client_answer.message,
             )
-            values[pod] = view if name == "summaries" else {**values.get(pod, {}), index: view}
+            if name == "summaries":
+                values[pod] = view
+            else:  # a host has one for each client
+                values.setdefault(pod, {})[index] = view
     return values
 
 
 def with_replies(fields: dict[str, Any]) -> dict[str, Any]:
     """Move the released arguments of `Observed` into ``replies``. An evaluation counts as one with default settings."""
-    replies = {exchange: dict(each) for exchange, each in fields.get("replies", {}).items()}
+    replies = {exchange: dict(by_sender) for exchange, by_sender in fields.get("replies", {}).items()}
     indices = {pod.incarnation: pod.index for pod in fields.get("pods", ())}
     incarnations = {(pod.role, pod.index): pod.incarnation for pod in fields.get("pods", ())}
 
-    def add(place: tuple[PodRole, int], incarnation: str, asked: SurveyTask | EvaluateTask, view: Message) -> None:
-        task = _step_task(asked, place[1])
-        reply = Reply(task=task, incarnation=incarnation, answer=step_view(task, view).answers.get(place[1]))
-        replies.setdefault(Exchange.of(task), {})[place] = reply
+    def add(sender: tuple[PodRole, int], incarnation: str, asked: SurveyTask | EvaluateTask, view: Message) -> None:
+        _role, client = sender
+        task = _step_task(asked, client)
+        reply = Reply(task=task, incarnation=incarnation, answer=step_view(task, view).answers.get(client))
+        replies.setdefault(Exchange.of(task), {})[sender] = reply
 
     def index_of(incarnation: str) -> int:
-        return int(indices.setdefault(incarnation, max(indices.values(), default=-1) + 1))
+        """Return the index of a pod. One that is not among ``pods`` gets the next free index."""
+        next_free = max(indices.values(), default=-1) + 1
+        return int(indices.setdefault(incarnation, next_free))
 
     views = {(PodRole.CLIENT, index): view for index, view in fields.pop("client_evaluations", {}).items()}
-    for place, view in (views | {(PodRole.EVALUATOR, 0): fields.pop("evaluation", None)}).items():
-        if view is not None:  # it has neither job nor address, and no decision reads them
+    views[PodRole.EVALUATOR, 0] = fields.pop("evaluation", None)
+    for sender, view in views.items():
+        if view is not None:
+            # A view lacks the job and the URL of its request. No decision reads them, so placeholders do.
             asked = EvaluateTask(job_uid="-", base=view.base, model_url="http://unknown.invalid")
-            add(place, incarnations.get(place, ""), asked, view)
+            add(sender, incarnations.get(sender, ""), asked, view)
     singles = {pod: {index_of(pod): view} for pod, view in fields.pop("summaries", {}).items()}
     for pod, by_client in {**singles, **fields.pop("host_summaries", {})}.items():
         for index, view in by_client.items():

@@ -11,6 +11,9 @@ status and the actions, or ``None`` if it has no reason to hold the job up. The 
 3. `_train`: create and replace pods.
 4. `_advance`: check the aggregator, and drive the current round.
 5. `_between_rounds`: complete the job, or write the intent of the next round: its number and its participants.
+
+``step.acting`` adds actions to a step, and ``step.waking`` a time at which to decide again. A member is a client that a
+site starts itself. The term is a number that increases with each takeover, so that old requests can be refused.
 """
 
 from dataclasses import replace
@@ -101,17 +104,20 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
 
     Actions depend only on intents that are already in ``job.status``.
     """
+    # Kubernetes may still say why it has stopped a pod (its verdict). Until that is due, the pod has not failed.
     seen, verdicts_due = awaiting_verdicts(seen, now)
-    context = Context(job=job, seen=with_recorded(job.status, seen), now=now, platform=platform)
+    with_deleted_pods = with_recorded(job.status, seen)  # failed pods that only the status still has
+    context = Context(job=job, seen=with_deleted_pods, now=now, platform=platform)
     if job.metadata.deletion_timestamp is not None:
         return Step(status=job.status)
     if job.status.key_id != platform.key_id:
         return Step(status=job.status.model_copy(update={"key_id": platform.key_id}))
-    if uncallable := replace_uncallable(job, seen):
+    # Pods whose credentials come from another operator's key cannot be called, and are replaced.
+    if deletions := replace_uncallable(job, seen):
         due = _rival_expected_until(seen, platform)
         if due is not None and now < due:
             return Step(status=job.status, wake_at=due)
-        return Step(status=job.status, actions=uncallable)
+        return Step(status=job.status, actions=deletions)
     step = _decide_job(context)
     step = replace(step, status=with_spec_record(context, step.status))
     return record_ended(context, seen.pods, step).waking(verdicts_due)
@@ -131,6 +137,7 @@ def _decide_job(context: Context) -> Step:
     job = context.job
     platform = context.platform
     if is_finished(job.status):
+        # A cluster keeps serving the model and applies the time to live; a local run just ends.
         step = look_after(context) if platform.looks_after_finished else wind_up(context)
         if job.status.federation:
             return publish(context, step)
@@ -145,7 +152,8 @@ def _decide_job(context: Context) -> Step:
 
 def _with_spec(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with the values copied from the spec; the total is at least the current round."""
-    if not status.layout and not status.federation and status.condition(ConditionType.ACCEPTED) is None:
+    was_examined = status.layout or status.federation or status.condition(ConditionType.ACCEPTED) is not None
+    if not was_examined:
         return status
     current_number = status.current_round.number if status.current_round else 0
     total = max(job.spec.rounds, current_number)
@@ -162,9 +170,10 @@ def _decide_unfinished(context: Context) -> Step:
     status = context.status
     if problem := status_error(status):
         return failed(context, status, Reason.INVALID_SPEC, problem)
-    if not status.layout:
+    is_accepted = bool(status.layout)
+    if not is_accepted:
         return accept(context)
-    # A suspension waits a little for a round whose secure sum is sealed.
+    # A suspension waits a little for a round whose clients are already unmasking their secure sum.
     finishing = finishing_until(context) if job.spec.suspend else None
     if job.spec.suspend and finishing is None:
         return suspend(without_sites(context))
@@ -178,7 +187,7 @@ def _decide_unfinished(context: Context) -> Step:
             return failed(context, status, Reason.STOPPED, "stopped by a request")
         if status.startup and status.startup.retry_at:
             return wait_to_retry(context, status.startup)
-        if waiting := await_origin(context):
+        if waiting := await_origin(context):  # another job's checkpoint, which this one starts from
             return waiting
     step = await_admission(context) or _train(with_admitted_members(context))
     return step.waking(finishing)
@@ -196,7 +205,7 @@ def _with_acceptance(context: Context) -> Context:
 
 def _await_correction(context: Context, problem: str) -> Step:
     """Hold an accepted job whose spec is invalid, until it is corrected or reaches its active deadline."""
-    status = judged(context, Reason.INVALID_SPEC, problem)
+    status = judged(context, Reason.INVALID_SPEC, problem)  # sets the condition Accepted to false
     if context.platform.fails_at_once:  # the spec of a local run cannot be edited while it runs
         return failed(context, status, Reason.INVALID_SPEC, problem)
     deadline = None if is_suspended(status) else active_until(context, status)
@@ -207,22 +216,29 @@ def _await_correction(context: Context, problem: str) -> Step:
 
 
 def _train(context: Context) -> Step:
-    """Plan the pods, and advance the rounds."""
+    """Plan the pods, and advance the rounds.
+
+    `with_tallies` adds the counts of failed pods to a step's status, and `listening` the call that asks the aggregator
+    for news.
+    """
     status = with_replacements(context)
-    if status is not context.status:
+    if status is not context.status:  # a request to replace a client is stored before it is acted on
         return Step(status=status)
     context = replace(context, pods=plan_pods(context))
     if until := _takeover_until(context):
         step = Step(status=status, actions=context.pods.actions, wake_at=until)
         return listening(context, with_tallies(context, step))
+    # With clientPods PerRound, clients take turns at the survey or an evaluation. A step means that some are skipped.
     planned = take_turns(context)
     if isinstance(planned, Step):
         return planned
     context = planned
 
+    # The clients must agree on their columns, their classes and their base model before a round may go on.
     step = compare_columns(context) or compare_announced(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)
+    # `observe` writes the readiness of clients and aggregators into the status.
     status = observe(context, with_committed_epsilon(context, step.status))
     if is_finished(status):
         return with_tallies(context, Step(status=status))
@@ -261,7 +277,7 @@ def _advance(context: Context) -> Step:
     if failure := unrecoverable(context):
         return failed(context, status, *failure)
     if status.volume and status.volume.round is None:
-        return replay(context, status.volume)
+        return replay(context, status.volume)  # read the rounds of the earlier job that this one continues
     if context.has_standbys and (electing := lead(context)):
         return electing
     state = context.state
@@ -273,7 +289,8 @@ def _advance(context: Context) -> Step:
     if failure := contradiction(context, state):
         return failed(context, status, *failure)
     if status.volume and status.start_time is None:
-        return begin_continuation(context, *may_start(context))
+        can_start, waits_until = may_start(context)
+        return begin_continuation(context, can_start, waits_until)
     waiting = await_sites(context)
     step = waiting or Step(status=status)
     if status.current_round is not None and not waiting:
@@ -300,7 +317,7 @@ def _between_rounds(context: Context, step: Step) -> Step:
     if direction and direction.round <= status.rounds.committed:
         return step
     if diverges(status) and not direction:
-        return recover(context, status)
+        return recover(context, status)  # go back to the best model, or fail
     if status.start_time is None:
         can_start, waits_until = may_start(context)
         if not can_start:
@@ -310,7 +327,8 @@ def _between_rounds(context: Context, step: Step) -> Step:
 
 def _complete(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> Step:
     """End a job that has no further round. It fails if its last model is no valid result."""
-    if traits(context.spec).stops_itself:  # spec.rounds was lowered between two steps
+    if traits(context.spec).stops_itself:
+        # Such an algorithm ends the job in its last round. It only gets here if spec.rounds was lowered meanwhile.
         return failed(context, status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
     if loss := last_non_finite_loss(status):
         return failed(context, status, Reason.DIVERGED, f"{loss} is not finite in the last round")
@@ -331,7 +349,8 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
         return bool(pods.ready), None
     if len(pods.ready) < min_clients(job.spec):
         return False, None
-    if len(pods.ready) + len(pods.lost) + num_gone(job.status) >= len(pods.wanted):
+    never_ready = len(pods.lost) + num_gone(job.status)
+    if len(pods.ready) + never_ready >= len(pods.wanted):
         return True, None
     first_ready = min(_ready_since(context, pods.clients[index]) for index in pods.ready)
     deadline = after(first_ready, job.spec.join_wait_seconds)
@@ -344,7 +363,8 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
 
 def _ready_since(context: Context, pod: PodView) -> datetime:
     """Return since when a client is ready for this job. A member may have been ready before the job began."""
-    if pod.relay is None:
+    is_member = pod.relay is not None
+    if not is_member:
         return pod.since
     startup = context.status.startup
     return max(pod.since, startup.began_at if startup else context.now)

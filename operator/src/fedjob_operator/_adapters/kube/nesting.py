@@ -10,17 +10,18 @@ from typing import Final
 MAX_DEPTH: Final = 100
 """Levels of a document that are read, including those of an enclosing list or event."""
 UPPER_LEVELS: Final = 4
-"""Levels of a list or event of jobs that contain their identity, manager and phase."""
+"""Depth to which a list or watch event of jobs must be read to get each job's identity, ``managedBy`` and phase."""
 _STRING: Final = rb'"(?:[^"\\]++|\\.)*+"'
 _STRINGS: Final = re.compile(_STRING, re.DOTALL)
-_MARKS: Final = re.compile(_STRING + rb"|[\[{]|[\]}]", re.DOTALL)
-_ALIKE: Final = bytes.maketrans(b"[]", b"{}")
-_OTHERS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_STRING_OR_BRACKET: Final = re.compile(_STRING + rb"|[\[{]|[\]}]", re.DOTALL)
+_SQUARE_TO_CURLY: Final = bytes.maketrans(b"[]", b"{}")
+_NON_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 
 
 def is_nested(raw: bytes, levels: int) -> bool:
     """Return whether a JSON document has more than this many levels of objects and arrays."""
-    brackets = _STRINGS.sub(b"", raw).translate(_ALIKE, _OTHERS)
+    # Only the brackets outside strings count: {"a": [1, {}]} becomes {{{}}}. Each pass then removes one level.
+    brackets = _STRINGS.sub(b"", raw).translate(_SQUARE_TO_CURLY, _NON_BRACKETS)
     for _ in range(levels):
         if not brackets:
             return False
@@ -29,19 +30,22 @@ def is_nested(raw: bytes, levels: int) -> bool:
 
 
 def cut(raw: bytes, levels: int = MAX_DEPTH) -> bytes:
-    """Return a JSON document with all objects and arrays below this many levels emptied."""
+    """Return a JSON document with all objects and arrays below this many levels emptied.
+
+    With one level, ``{"a": [1, 2], "b": 3}`` becomes ``{"a": [], "b": 3}``.
+    """
     if not is_nested(raw, levels):
         return raw
     parts = []
     depth = 0
-    start = 0
-    for mark in _MARKS.finditer(raw):
-        if mark[0] in (b"{", b"["):
+    keep_from = 0
+    for token in _STRING_OR_BRACKET.finditer(raw):
+        if token[0] in (b"{", b"["):
             depth += 1
             if depth == levels + 1:
-                parts.append(raw[start : mark.end()])
-        elif mark[0] in (b"}", b"]"):
+                parts.append(raw[keep_from : token.end()])
+        elif token[0] in (b"}", b"]"):
             if depth == levels + 1:
-                start = mark.start()
+                keep_from = token.start()
             depth -= 1
-    return b"".join([*parts, raw[start:]])
+    return b"".join([*parts, raw[keep_from:]])

@@ -3,6 +3,9 @@
 The cache is fed by the watch, by answers to our own requests, and by lists. A watch may lose deletions, and its events
 may be older than the answer to a request. So a deleted pod stays deleted, by its unique id; and a list removes the pods
 that it lacks, unless there was news of them since it was requested.
+
+A pod's document may lack two things, so the operator looks them up and adds them here: the cause of a hold-up,
+in which a pod waits for its volumes, and the verdict, which is why Kubernetes has stopped a pod.
 """
 
 import asyncio
@@ -20,7 +23,7 @@ from fedjob_operator._adapters.kube.pod_view import WITHOUT_CAUSE, HeldUp, held_
 from fedjob_operator._api.types import Document
 from fedjob_operator._core.state.observed import Cause, PodPhase, PodView
 
-_ROOM: Final = re.compile(r"Insufficient (cpu|memory|ephemeral-storage)|Too many pods")
+_LACKS_ROOM: Final = re.compile(r"Insufficient (cpu|memory|ephemeral-storage)|Too many pods")
 """The scheduler's message if other pods occupy the needed resources."""
 MAX_GONE: Final = 4096
 """Maximum number of deleted pods that are remembered for a job."""
@@ -30,11 +33,10 @@ MAX_GONE: Final = 4096
 class _Entry:
     seen: PodView
     """View of its document."""
-    heard: int
+    updated_at: int
     """Time of the last update, on the cache's own clock, which ticks with every document."""
     held_up: HeldUp | None
-    why: Cause | None
-    """Cause of a hold-up from other sources."""
+    hold_up_cause: Cause | None
     verdict: Cause | None = None
     """Cause of a stop that the document does not explain, once the Events have been read."""
 
@@ -49,7 +51,7 @@ class _Entry:
         """View of the pod, with the cause of a hold-up or a stop."""
         if self.is_unexplained:
             return replace(self.seen, exit=self.verdict or self.seen.exit, awaits_verdict=self.verdict is None)
-        return replace(self.seen, waiting=self.why) if self.why else self.seen
+        return replace(self.seen, waiting=self.hold_up_cause) if self.hold_up_cause else self.seen
 
 
 @dataclass(eq=False)
@@ -84,8 +86,8 @@ class PodCache:
     def explain(self, pod_uid: str, why: Cause | None) -> None:
         """Record why a pod is held up, for as long as it is."""
         entry = self._entries.get(pod_uid)
-        if entry is not None and entry.held_up and entry.why != why:
-            entry.why = why
+        if entry is not None and entry.held_up and entry.hold_up_cause != why:
+            entry.hold_up_cause = why
             self.changed()
 
     def unexplained(self) -> list[str]:
@@ -110,22 +112,28 @@ class PodCache:
         if seen is None or job_of(document) != self.key or uid in self._gone:
             return
         before = self._entries.get(uid)
-        if seen.waiting is not None and _ROOM.search(seen.waiting.message):
+        if seen.waiting is not None and _LACKS_ROOM.search(seen.waiting.message):
             self.without_room.add(uid)
         else:
             self.without_room.discard(uid)
-        waits = held_up(document)
-        why = before.why if before and waits else None
-        now = self._entries[uid] = _Entry(seen, self._ticks, waits, why, before.verdict if before else None)
-        if now.is_unexplained and now.verdict is None:
+        hold_up = held_up(document)
+        entry = _Entry(
+            seen=seen,
+            updated_at=self._ticks,
+            held_up=hold_up,
+            hold_up_cause=before.hold_up_cause if before and hold_up else None,
+            verdict=before.verdict if before else None,
+        )
+        self._entries[uid] = entry
+        if entry.is_unexplained and entry.verdict is None:
             self.stopped.set()
-        if before is None or before.view != now.view:
+        if before is None or before.view != entry.view:
             self.changed()
 
     def answered(self, document: Document, *, mark: int) -> None:
         """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
         entry = self._entries.get(uid_of(document))
-        if entry is None or entry.heard <= mark:
+        if entry is None or entry.updated_at <= mark:
             self.put(document)
 
     def remove(self, pod_uid: str) -> None:
@@ -137,19 +145,20 @@ class PodCache:
         self.without_room.discard(pod_uid)
         self._gone[pod_uid] = None
         if len(self._gone) > MAX_GONE:
-            del self._gone[next(iter(self._gone))]
+            oldest = next(iter(self._gone))
+            del self._gone[oldest]
         self.changed()
 
     def replace(self, documents: Iterable[Document], *, mark: int) -> None:
         """Record the complete list of pods, requested at ``mark``."""
         self.listed.set()
         listed = {uid_of(document): document for document in documents}
-        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
+        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.updated_at <= mark]
         for uid in lost:
             self.remove(uid)
         for document in listed.values():
             self.answered(document, mark=mark)
 
     def close(self) -> None:
-        """Remove the pods from the shared set."""
+        """Remove this job's pods from `without_room`, which all jobs share."""
         self.without_room.difference_update(self._entries)

@@ -17,7 +17,7 @@ from fedjob_operator._ports import CallError
 from fedjob_protocol.wire import printable_lines
 
 LIMITS: Final = {"tailLines": "200", "limitBytes": str(8 << 20)}
-"""The limit of bytes cuts off the end, so it only guards against endless lines."""
+"""``limitBytes`` drops the log's end, which matters most. So it is large, and only guards against endless lines."""
 
 
 class LogRefusedError(CallError):
@@ -30,12 +30,15 @@ class LogRefusedError(CallError):
 
 def logged_container(pod: PodView) -> str:
     """Return the container that ended a pod, or else ours."""
-    return pod.failed_sidecar or (AGGREGATOR_CONTAINER if pod.role is PodRole.AGGREGATOR else CLIENT_CONTAINER)
+    if pod.failed_sidecar:
+        return pod.failed_sidecar
+    return AGGREGATOR_CONTAINER if pod.role is PodRole.AGGREGATOR else CLIENT_CONTAINER
 
 
 async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
     """Return the last lines of a pod's `logged_container`; raise `CallError` if they cannot be read."""
-    url = f"{login.server}{PODS.path(job.namespace, pod_name(job.name, pod.role, pod.index, pod.ordinal))}/log"
+    name = pod_name(job.name, pod.role, pod.index, pod.ordinal)
+    url = f"{login.server}{PODS.path(job.namespace, name)}/log"
     query = {"container": logged_container(pod), **LIMITS}
     tail = b""
     try:

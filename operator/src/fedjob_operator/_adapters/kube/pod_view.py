@@ -1,6 +1,9 @@
 """Turn the document of a pod into the view that decisions use. Pure.
 
-A program's termination message comes from a peer: its length and its possible reasons are limited.
+The program is our aggregator or client in the pod; a template may add init containers and sidecars. The ordinal numbers
+the successive pods with one role and index. A hub is the pod that the sites of a federation connect to.
+
+A program's termination message is not trusted: its length and its possible reasons are limited.
 """
 
 import ipaddress
@@ -33,8 +36,9 @@ from fedjob_protocol.wire import printable
 
 MAX_INDEX: Final = 1_000_000
 MAX_POD_GROUP: Final = 10**11
-"""In seconds since 1970."""
+"""Largest id of a group of pods that a queue admits together. Such an id is a time in seconds since 1970."""
 MAX_PULL_CAUSE: Final = 200
+"""Longest quoted cause of a failed image pull, in characters."""
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 UNBOUND: Final = "unbound immediate PersistentVolumeClaims"
 """The scheduler's message about a pod whose claims have no volumes."""
@@ -93,12 +97,13 @@ class _Pod:
         self.spec = as_object(document.get("spec"))
         self.status = as_object(document.get("status"))
         self.is_over = self.status.get("phase") in ("Failed", "Succeeded")
-        self.main = AGGREGATOR_CONTAINER if role is PodRole.AGGREGATOR else CLIENT_CONTAINER
-        self.container = _first(self.status.get("containerStatuses"), "name", self.main)
+        self.program_name = AGGREGATOR_CONTAINER if role is PodRole.AGGREGATOR else CLIENT_CONTAINER
+        self.container = _first(self.status.get("containerStatuses"), "name", self.program_name)
+        """Status of the program's container."""
         self.state = as_object(self.container.get("state"))
         self.terminated = as_object(self.state.get("terminated"))
         self.last_terminated = _last_terminated(self.container)
-        self.restarts = self.spec.get("restartPolicy") == "Always"
+        self.restarts_in_place = self.spec.get("restartPolicy") == "Always"
         self.sidecars = [item for item in entries(self.status.get("containerStatuses")) if item is not self.container]
         """Statuses of the other regular containers."""
 
@@ -110,8 +115,13 @@ class _Pod:
 
     def ended_sidecar(self) -> Document:
         """Return the status of a sidecar that ended for good before the program: the pod is never ready again."""
-        ended = () if self.restarts or self.terminated else filter(_terminated, self.sidecars)
-        return next(iter(ended), {})
+        if self.restarts_in_place or self.terminated:
+            return {}
+        return next((sidecar for sidecar in self.sidecars if _terminated(sidecar)), {})
+
+    def final_termination(self) -> Document:
+        """Return the state ``terminated`` of the container that has ended the pod: the program's, or a sidecar's."""
+        return self.terminated or _terminated(self.ended_sidecar())
 
     def lingers(self) -> bool:
         """Return whether a container keeps the pod from ending. The kubelet stops native sidecars by itself."""
@@ -119,7 +129,7 @@ class _Pod:
 
     def has_ended(self) -> bool:
         """Return whether no container runs, or will run again."""
-        return self.is_over or not (self.restarts or self.lingers())
+        return self.is_over or not (self.restarts_in_place or self.lingers())
 
     def condition(self, kind: str) -> Document:
         """Return a condition of the pod."""
@@ -148,8 +158,10 @@ def view(document: Document) -> PodView | None:
 
 def hub_view(document: Document) -> PodView:
     """Return the view of a hub's pod, which runs like an aggregator's. Its URL is that of the coordinator's port."""
-    pod_view = _view(document, PodRole.AGGREGATOR, 0, 0)
-    return replace(pod_view, url=pod_view.url and f"https://{PodRole.AGGREGATOR}-0@{_host(document)}:{ADMIN_PORT}")
+    pod_view = _view(document, PodRole.AGGREGATOR, index=0, ordinal=0)
+    if not pod_view.url:
+        return pod_view
+    return replace(pod_view, url=f"https://{PodRole.AGGREGATOR}-0@{_host(document)}:{ADMIN_PORT}")
 
 
 def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodView:
@@ -189,7 +201,7 @@ def held_up(document: Document) -> HeldUp | None:
 
 def hub_held_up(document: Document) -> HeldUp | None:
     """Return a hub's pod that waits for volumes, if its status does not say why."""
-    return _held_up(document, PodRole.AGGREGATOR, 0)
+    return _held_up(document, PodRole.AGGREGATOR, index=0)
 
 
 def _held_up(document: Document, role: PodRole, index: int) -> HeldUp | None:
@@ -225,7 +237,7 @@ def pod_uid(incarnation: str) -> str:
 
 
 def one_line(value: str, most: int = MAX_MESSAGE) -> str:
-    """Return a peer's text as one printable line of limited length."""
+    """Return untrusted text as one printable line of at most ``most`` characters."""
     line = " ".join(printable(value[: most * 4]).split())
     return line if len(line) <= most else line[: most - 3] + "..."
 
@@ -248,8 +260,9 @@ def _number(value: str, *, most: int = MAX_INDEX) -> int | None:
 def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
     """Return the pod's phase, and why the program ended, for good or the last time."""
     if pod.meta.get("deletionTimestamp"):
-        return PodPhase.STOPPING, _shown(disruption_of(pod.status))
-    if pod.is_over or (pod.terminated and not pod.restarts) or pod.ended_sidecar():
+        return PodPhase.STOPPING, _as_one_line(disruption_of(pod.status))
+    has_program_ended = pod.terminated and not pod.restarts_in_place
+    if pod.is_over or has_program_ended or pod.ended_sidecar():
         return PodPhase.EXITED, _end(pod)
     if pod.state.get("running") and pod.condition("Ready").get("status") == "True":
         return PodPhase.READY, None
@@ -258,14 +271,17 @@ def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
 
 
 def _awaits_verdict(pod: _Pod, end: Cause) -> bool:
-    """Return whether the kubelet may have stopped a pod: it reports the containers first, and its reason at the end."""
-    code = integer((pod.terminated or _terminated(pod.ended_sidecar())).get("exitCode")) or 0
-    is_open = end.reason in (Reason.CRASHED, Reason.TERMINATED, Reason.SIDECAR_FAILED) and code in _SIGNALLED
-    return is_open and not pod.is_over
+    """Return whether the kubelet may still report that it has stopped the pod, and why.
+
+    It reports the exits of the containers first, and its reason only with the pod's final phase.
+    """
+    code = integer(pod.final_termination().get("exitCode")) or 0
+    may_be_stopped = end.reason in (Reason.CRASHED, Reason.TERMINATED, Reason.SIDECAR_FAILED) and code in _SIGNALLED
+    return may_be_stopped and not pod.is_over
 
 
-def _shown(cause: Cause | None) -> Cause | None:
-    return cause and replace(cause, message=one_line(cause.message))
+def _as_one_line(cause: Cause | None) -> Cause | None:
+    return replace(cause, message=one_line(cause.message)) if cause else None
 
 
 def _since(pod: _Pod, phase: PodPhase) -> datetime:
@@ -274,10 +290,11 @@ def _since(pod: _Pod, phase: PodPhase) -> datetime:
     readiness = time(pod.condition("Ready").get("lastTransitionTime"))
     match phase:
         case PodPhase.STOPPING:
+            # The deletionTimestamp is the end of the grace period, not the time of the request.
             end = time(pod.meta.get("deletionTimestamp")) or created
             return end - timedelta(seconds=integer(pod.meta.get("deletionGracePeriodSeconds")) or 0)
         case PodPhase.EXITED:
-            return time((pod.terminated or _terminated(pod.ended_sidecar())).get("finishedAt")) or readiness or created
+            return time(pod.final_termination().get("finishedAt")) or readiness or created
         case PodPhase.READY:
             return readiness or created
         case PodPhase.STARTING:
@@ -320,8 +337,11 @@ def _waiting(pod: _Pod) -> Cause | None:
     if scheduled.get("status") == "False":
         return _unscheduled(one_line(text(scheduled.get("message")) or text(scheduled.get("reason"))))
     containers = (*entries(pod.status.get("initContainerStatuses")), *entries(pod.status.get("containerStatuses")))
-    causes = (check(pod, container) for check in (_container_waiting, _awaited) for container in containers)
-    return next(filter(None, causes), None)
+    for check in (_container_waiting, _awaited):
+        for container in containers:
+            if cause := check(pod, container):
+                return cause
+    return None
 
 
 def _awaited(pod: _Pod, container: Document) -> Cause | None:
@@ -337,11 +357,16 @@ def _awaited(pod: _Pod, container: Document) -> Cause | None:
 
 
 def _lost_node(pod: _Pod) -> bool:
-    """Return whether the node controller set the pod to not ready; a kubelet sets the containers, too."""
+    """Return whether the pod's node is unreachable.
+
+    The node controller then sets only ``Ready`` to false. A live kubelet would change ``ContainersReady`` too, unless a
+    readiness gate is the cause.
+    """
     if pod.spec.get("readinessGates") or not pod.state.get("running"):
         return False
-    ready = tuple(pod.condition(kind).get("status") for kind in ("Ready", "ContainersReady"))
-    return text(pod.status.get("reason")) == "NodeLost" or ready == ("False", "True")
+    is_unready = pod.condition("Ready").get("status") == "False"
+    has_ready_containers = pod.condition("ContainersReady").get("status") == "True"
+    return text(pod.status.get("reason")) == "NodeLost" or (is_unready and has_ready_containers)
 
 
 def _unscheduled(message: str) -> Cause:
@@ -363,12 +388,14 @@ def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
     reason = _waiting_reason(state)
     message = text(as_object(state.get("waiting")).get("message"))
     last = _terminated(container) or _last_terminated(container)
-    is_done = pod.is_init(container) and not integer(last.get("exitCode"))
-    if last and reason in ("", "CrashLoopBackOff") and not is_done and not container.get("ready"):
+    is_successful_init = pod.is_init(container) and not integer(last.get("exitCode"))
+    is_down_after_exit = last and reason in ("", "CrashLoopBackOff") and not container.get("ready")
+    if is_down_after_exit and not is_successful_init:
         return _added_exit(pod, container, last)
     if _CANNOT_PULL.match(reason):
-        # The kubelet gives the same reasons for a failed pull and for the back-off. The image is in quotes.
-        cause = one_line(message.rpartition('": ')[2], MAX_PULL_CAUSE) or reason
+        # The messages of a failed pull and of the back-off end with the same cause, after the image in quotes.
+        _, _, after_image = message.rpartition('": ')
+        cause = one_line(after_image, MAX_PULL_CAUSE) or reason
         if secrets := ", ".join(text(item.get("name")) for item in entries(pod.spec.get("imagePullSecrets"))):
             cause += f" (pull secrets: {secrets})"
         message = one_line(f"cannot pull {text(container.get('image'))}: {cause}")
@@ -385,7 +412,7 @@ def _end(pod: _Pod) -> Cause:
     """Return why a pod ended for good."""
     reason = text(pod.status.get("reason"))
     message = text(pod.status.get("message"))
-    if stop := _shown(stop_of(pod.status)):
+    if stop := _as_one_line(stop_of(pod.status)):
         return stop
     for container in entries(pod.status.get("initContainerStatuses")):
         if pod.is_init(container) and integer(_terminated(container).get("exitCode")):
@@ -396,9 +423,9 @@ def _end(pod: _Pod) -> Cause:
         return _exit(pod, pod.terminated)
     if text(pod.last_terminated.get("reason")) in LOST_CONTAINER:
         return _exit(pod, pod.last_terminated)
-    return Cause(
-        reason=Reason.CRASHED, message=one_line(f"{reason}: {message}" if reason else message or "the pod ended")
-    )
+    if reason:
+        message = f"{reason}: {message}"
+    return Cause(reason=Reason.CRASHED, message=one_line(message or "the pod ended"))
 
 
 def _added_exit(pod: _Pod, container: Document, terminated: Document) -> Cause:
@@ -410,12 +437,17 @@ def _added_exit(pod: _Pod, container: Document, terminated: Document) -> Cause:
 
 def _exit(pod: _Pod, terminated: Document) -> Cause:
     """Return why the program ended."""
-    limits = as_object(as_object(_first(pod.spec.get("containers"), "name", pod.main).get("resources")).get("limits"))
+    declared = _first(pod.spec.get("containers"), "name", pod.program_name)
+    limits = as_object(as_object(declared.get("resources")).get("limits"))
     return _exit_of(terminated, memory=str(limits.get("memory") or ""))
 
 
 def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> Cause:
-    """Return why a container ended; ``container`` is its name, or empty for our program."""
+    """Return why a container ended; ``container`` is its name, or empty for our program.
+
+    A pod with several clients writes the one that is at work into its termination message. `Cause.during` adds it.
+    """
+    is_program = not container
     reason = text(terminated.get("reason"))
     code = integer(terminated.get("exitCode")) or 0
     prefix = f"container {one_line(container, 63)}: " if container else ""
@@ -429,21 +461,22 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         return Cause(reason=Reason.OOM_KILLED, message=cause).during(message)
     if _CANNOT_START.match(reason):
         return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
-    if not container and (reported := Cause.reported(message)):
+    if is_program and (reported := Cause.reported(message)):
         is_too_old = reported.reason is Reason.INVALID_SPEC and "needsCode" in reported.message
         return _TOO_OLD if is_too_old else Cause(reason=reported.reason, message=one_line(reported.message))
     end = Cause.with_code(code)
-    if not container and code in _ASKED_TO_STOP:
+    if is_program and code in _ASKED_TO_STOP:
         return _ASKED_TO_STOP[code]
     if code in _NO_PROGRAM:
         end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
-    if not container and code == EXIT_USAGE and REQUIRE_TLS_OPTION in message:
+    if is_program and code == EXIT_USAGE and REQUIRE_TLS_OPTION in message:
         return _WITHOUT_TLS
-    if (busy := end.during(message)) != end:
-        return busy
+    with_client = end.during(message)
+    if with_client != end:
+        return with_client
     # Without a termination message this is the end of the log, whose last line is the most useful one.
-    last = one_line(message.strip().rpartition("\n")[2], 256)
-    return Cause(reason=end.reason, message=prefix + _joined(end.message, last))
+    _, _, last_line = message.strip().rpartition("\n")
+    return Cause(reason=end.reason, message=prefix + _joined(end.message, one_line(last_line, 256)))
 
 
 def _joined(first: str, rest: str) -> str:

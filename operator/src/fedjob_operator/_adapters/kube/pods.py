@@ -2,8 +2,11 @@
 
 Pods are created under deterministic names, never changed, and deleted by unique id.
 
-The reconcile loop uses one `KubePods` for each job. A name consists of role, index and ordinal, so creating a pod again
-after a crash is harmless.
+The reconcile loop uses one `KubePods` for each job. A name consists of role, index and ordinal (the number of earlier
+pods with these two), so creating a pod again after a crash is harmless.
+
+Answers go into the `PodCache`, together with a mark: the cache's clock before the request. So an answer cannot
+overwrite what the watch has reported in the meantime.
 """
 
 import asyncio
@@ -82,7 +85,7 @@ class KubePods:
         self._creating = asyncio.Lock()
         self._created: set[tuple[Kind, str]] = set()
         """Kind and name of the objects that pods need."""
-        self._limited: JobSettings | None = None
+        self._namespace_settings: JobSettings | None = None
         """The settings under the namespace's LimitRanges, as last read."""
         self._keeps_volumes = False
         self._volumes = Volumes(self.api, self.key)
@@ -97,7 +100,7 @@ class KubePods:
         documents = await self.api.list(PODS, self.key.namespace, labels=f"{JOB_UID_LABEL}={self.key.uid}")
         self.cache.replace(documents, mark=mark)
         self._created.clear()  # created again for the next pod, in case they were deleted
-        self._limited = None
+        self._namespace_settings = None
         if job is not None and documents:
             service = await self.api.get(SERVICES, self.key.namespace, service_name(job))
             if service is None:
@@ -106,7 +109,7 @@ class KubePods:
     async def create(self, job: FederatedJob, action: CreatePod) -> None:
         """Create a pod and the objects that it needs, unless they exist already."""
         try:
-            pod = build_pod(job, action, await self._settings_here())
+            pod = build_pod(job, action, await self._settings_in_namespace())
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
@@ -117,23 +120,25 @@ class KubePods:
             self.failed()
             raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
 
-    async def _settings_here(self) -> JobSettings:
+    async def _settings_in_namespace(self) -> JobSettings:
         async with self._creating:  # one request for all pods that are created together
             try:
-                self._limited = self._limited or await settings_in(self.api, self.key.namespace, self.settings)
+                if self._namespace_settings is None:
+                    self._namespace_settings = await settings_in(self.api, self.key.namespace, self.settings)
             except ApiError as error:
                 raise CallError(f"cannot read the LimitRanges of the namespace: {error}") from error
-            return self._limited
+            return self._namespace_settings
 
     async def _create_needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> None:
         # With standbys, a volume may be deleted for good: the next pod starts with an empty one.
         is_replica = action.role is PodRole.AGGREGATOR and job.spec.aggregator.replicas > 1
         async with self._creating:
             for kind, document in self._needed(job, action, pod):
-                if (kind, name_of(document)) not in self._created or (is_replica and kind is CLAIMS):
+                may_be_deleted = is_replica and kind is CLAIMS
+                if may_be_deleted or (kind, name_of(document)) not in self._created:
                     await self._create(kind, document, job.status.volume)
-                    if is_replica and kind is CLAIMS:
-                        self._volumes.recorded = None
+                    if may_be_deleted:
+                        self._volumes.recorded = None  # so that `keep_volumes` annotates the new claim
                     self._created.add((kind, name_of(document)))
 
     async def keep_volumes(self, job: FederatedJob) -> None:
@@ -150,7 +155,7 @@ class KubePods:
     async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Create or scale the Deployment that serves the job's model."""
         try:
-            wanted = server_deployment(job, serving, await self._settings_here())
+            wanted = server_deployment(job, serving, await self._settings_in_namespace())
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
@@ -175,24 +180,26 @@ class KubePods:
         name = pod_name(self.key.name, action.pod.role, action.pod.index, action.pod.ordinal)
         mark = self.cache.mark()
         try:
-            left = await self.api.delete(PODS, self.key.namespace, name, uid=uid, grace_seconds=GRACE_SECONDS)
+            remaining_pod = await self.api.delete(PODS, self.key.namespace, name, uid=uid, grace_seconds=GRACE_SECONDS)
         except ApiError as error:
             self.failed()
             raise CallError(f"pod {name} cannot be deleted: {error}") from error
-        if left is None:
+        if remaining_pod is None:
             self.cache.remove(uid)
-        elif meta(left).get("deletionTimestamp"):
-            self.cache.answered(left, mark=mark)
+        elif meta(remaining_pod).get("deletionTimestamp"):
+            self.cache.answered(remaining_pod, mark=mark)
 
     async def check(self, job: FederatedJob) -> PodCheck:
         """Validate one pod of each kind with a dry run. Then take the volume that a new job continues."""
-        self._limited = None
-        settings = await self._settings_here()
-        answers = await asyncio.gather(*(self._check(job, where, action, settings) for where, action in _samples(job)))
+        self._namespace_settings = None
+        settings = await self._settings_in_namespace()
+        dry_runs = [self._dry_run(job, where, action, settings) for where, action in _samples(job)]
+        answers = await asyncio.gather(*dry_runs)
         problem = next((answer for answer in answers if answer), None)
         problem = problem or await shape_problem(self.api, job, settings)
         check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
-        if problem or job.status.volume or job.status.start_time:
+        is_new = not job.status.volume and not job.status.start_time
+        if problem or not is_new:
             return check
         try:
             return replace(check, record=await self._volumes.take(job))
@@ -201,15 +208,15 @@ class KubePods:
         except ApiError as error:
             raise CallError(f"cannot look for a kept volume: {error}", code=Reason.VOLUME_UNAVAILABLE) from error
 
-    async def _check(self, job: FederatedJob, where: str, action: CreatePod, settings: JobSettings) -> str | None:
+    async def _dry_run(self, job: FederatedJob, where: str, action: CreatePod, settings: JobSettings) -> str | None:
         try:
             pod = build_pod(job, action, settings)
             await self.api.create(PODS, self.key.namespace, pod, dry_run=True)
         except ValueError as error:
             return f"{where}: {error}"
         except ApiRefusedError as error:
-            # The pod is valid if one of that name exists, or if only the quota is exhausted.
-            is_valid = error.is_conflict or _is_quota(error) or _is_ending(error)
+            # The pod is valid if one of that name exists, the quota is exhausted, or the namespace is being deleted.
+            is_valid = error.is_conflict or _is_quota(error) or _is_namespace_deleted(error)
             return None if is_valid else f"{where}: {error}"
         except ApiError as error:
             raise CallError(f"{where} cannot be checked: {error}") from error
@@ -218,7 +225,8 @@ class KubePods:
     def _needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> list[tuple[Kind, Document]]:
         """Return the objects that a pod needs."""
         documents: list[tuple[Kind, Document]] = [(SERVICES, aggregator_service(job))]
-        if (SECRETS, pod_secret_name(job, action.role, action.index)) not in self._created:  # it has thousands of keys
+        # Build the Secret only if needed, since it may have thousands of keys.
+        if (SECRETS, pod_secret_name(job, action.role, action.index)) not in self._created:
             documents.append((SECRETS, pod_secret(job, self.job_key, action.role, action.index)))
         if self.settings.network is not None:
             documents.append((POLICIES, network_policy(job, self.settings.network)))
@@ -233,7 +241,7 @@ class KubePods:
                 documents.append((SECRETS, token_secret(job, self.job_key, REGISTRATION_SECRET)))
         has_rounds = self._keeps_volumes or _has_rounds(job.status)
         claim = aggregator_claim(job, action.index, has_rounds=has_rounds) if is_aggregator else None
-        if claim is not None and not is_finished(job.status):  # a finished job needs the volume with the model
+        if claim is not None and not is_finished(job.status):  # a new, empty volume is of no use to a finished job
             documents.append((CLAIMS, claim))
         if action.role is PodRole.CLIENT:
             sources = (as_object(volume.get("persistentVolumeClaim")) for volume in entries(pod["spec"].get("volumes")))
@@ -244,7 +252,11 @@ class KubePods:
         return documents
 
     async def _create(self, kind: Kind, document: Document, kept: KeptVolume | None = None) -> Document:
-        """Create an object; return the existing one if it belongs to this job, or to the ``kept`` volume."""
+        """Create an object, or return the existing one if this job may use it.
+
+        ``kept`` is the volume of an earlier job that this one continues. Then a claim without a job may be used, and
+        other objects that the earlier job has left are deleted.
+        """
         try:
             return await self.api.create(kind, self.key.namespace, document)
         except ApiRefusedError as error:
@@ -254,11 +266,13 @@ class KubePods:
         if kind is SECRETS:
             return document  # its name contains the job's unique id, and there is no permission to read it
         existing = await self.api.get(kind, self.key.namespace, name)
-        if existing is not None and (self._is_ours(existing) or (kept and kind is CLAIMS and job_of(existing) is None)):
+        may_adopt = kept is not None and kind is CLAIMS
+        is_adopted = may_adopt and existing is not None and job_of(existing) is None
+        if existing is not None and (self._is_ours(existing) or is_adopted):
             if kind is CLAIMS and meta(existing).get("deletionTimestamp"):
                 raise CallError(f"the volume claim {name} is still being deleted; trying again")
             return existing
-        owner = job_of(existing) if existing else self.key
+        owner = job_of(existing) if existing else self.key  # if it has just gone, the next try will succeed
         if kept and existing and is_leftover(existing, self.key.name):
             await self.api.delete(kind, self.key.namespace, name, uid=uid_of(existing))
         elif owner is None or owner.name != self.key.name:
@@ -295,7 +309,7 @@ def _is_quota(error: ApiRefusedError) -> bool:
     return error.status == 403 and "exceeded quota" in str(error)
 
 
-def _is_ending(error: ApiRefusedError) -> bool:
+def _is_namespace_deleted(error: ApiRefusedError) -> bool:
     """Return whether the namespace is being deleted, and the job with it."""
     return error.status == 403 and "because it is being terminated" in str(error)
 
@@ -305,7 +319,7 @@ def _call_error(what: str, error: ApiError) -> CallError:
     if isinstance(error, ApiRefusedError):
         if _is_quota(error):
             code = Reason.QUOTA_EXCEEDED
-        elif error.status in (400, 403, 422) and not _is_ending(error):
+        elif error.status in (400, 403, 422) and not _is_namespace_deleted(error):
             code = Reason.POD_REFUSED
     return CallError(f"{what}: {error}", code=code)
 

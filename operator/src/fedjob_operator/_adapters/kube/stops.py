@@ -1,6 +1,7 @@
 """Read from a pod's status or Events why Kubernetes has stopped it, and whose fault that was. Pure.
 
 The reasons and messages are those of the kubelet, the scheduler and the controllers of Kubernetes 1.35, and of Kueue.
+A disruption is a stop for which the node or the cluster is at fault. It does not count as a failure of the pod.
 """
 
 import re
@@ -22,9 +23,9 @@ _EVICTED: Final = frozenset(
 _REFUSED: Final = re.compile(
     r"^(OutOf\w.*|UnexpectedAdmissionError|NodeAffinity|NodePorts|.*AdmissionError|AppArmor|.*Rejected)$"
 )
-"""Reasons of a kubelet for refusing a pod that was scheduled to it. There are more, so the message counts too."""
+"""Reasons of a kubelet for refusing a pod that was scheduled to it. Others are known by `_REJECTED` in the message."""
 _REJECTED: Final = "Pod was rejected"
-_TARGETS: Final = ("DisruptionTarget", "TerminationTarget")
+_DISRUPTION_CONDITIONS: Final = ("DisruptionTarget", "TerminationTarget")
 """Conditions of a pod that Kubernetes, or Kueue, is about to end."""
 _OWN_LIMITS: Final = {
     r"Usage of EmptyDir volume .* exceeds the limit": "raise its emptyDir.sizeLimit",
@@ -32,8 +33,8 @@ _OWN_LIMITS: Final = {
         "raise the limit of ephemeral-storage"
     ),
 }
-"""Evictions of a pod that has exceeded its own limits, with their remedies. They have the reason of all others."""
-_OWN_CHECKS: Final = re.compile(r"failed (liveness|startup) probe|PostStartHook")
+"""Messages about a pod that has exceeded its own limits, with their remedies. Its reason is that of any eviction."""
+_FAILED_PROBE_OR_HOOK: Final = re.compile(r"failed (liveness|startup) probe|PostStartHook")
 
 
 def is_refusal(status: Document) -> bool:
@@ -44,7 +45,7 @@ def is_refusal(status: Document) -> bool:
 def disruption_of(status: Document) -> Cause | None:
     """Return the disruption that a pod's conditions announce."""
     for condition in entries(status.get("conditions")):
-        if condition.get("type") in _TARGETS and condition.get("status") == "True":
+        if condition.get("type") in _DISRUPTION_CONDITIONS and condition.get("status") == "True":
             message = text(condition.get("message")) or text(condition.get("reason")) or text(condition.get("type"))
             return Cause(reason=Reason.EVICTED, message=message, is_disruption=True)
     return None
@@ -61,10 +62,11 @@ def stop_of(status: Document) -> Cause | None:
         return Cause(reason=Reason.TERMINATED, message=f"{reason}: {message}")
     disruption = disruption_of(status)
     if reason in _EVICTED or disruption:
-        message = message or (disruption.message if disruption else reason)
+        if not message:
+            message = disruption.message if disruption else reason
         return Cause(reason=Reason.EVICTED, message=message, is_disruption=True)
     if is_refusal(status):
-        # Also when a device plugin is gone or has no healthy device left.
+        # A refusal also names the GPU if its device plugin is gone, or has no healthy device left.
         cause = Reason.GPU_UNAVAILABLE if names_gpu(f"{reason} {message}") else Reason.POD_REFUSED
         return Cause(reason=cause, message=f"{reason}: {message}", is_disruption=True)
     return None
@@ -73,12 +75,12 @@ def stop_of(status: Document) -> Cause | None:
 def stop_from_events(events: Iterable[Document]) -> Cause | None:
     """Return why the kubelet has stopped a pod whose status does not say so.
 
-    It drops its reason if the program exits with 0, and never records a failed probe or hook there.
+    The status lacks the kubelet's reason if the program exits with 0, and never mentions a failed probe or hook.
     """
     for event in events:
         reason = text(event.get("reason"))
         message = text(event.get("message"))
-        if reason == "Killing" and _OWN_CHECKS.search(message):
+        if reason == "Killing" and _FAILED_PROBE_OR_HOOK.search(message):
             # The kubelet promises a restart whatever the pod's policy is.
             return Cause(reason=Reason.TERMINATED, message=message.removesuffix(", will be restarted"))
         if stop := stop_of({"reason": reason, "message": message}):

@@ -54,8 +54,8 @@ class KubeJobStore:
     key: JobKey
     clock: Callable[[], datetime]
     refusing: asyncio.Lock
-    """Held while a refusal is written. Shared by all jobs: one of 1 MB costs the API server up to 8 s of processor
-    time, and many at once would keep the operator from renewing its Lease."""
+    """Held while the status of an invalid job is written, and shared by all jobs. For a job of 1 MB, that write costs
+    the API server up to 8 s of processor time, and many at once would keep the operator from renewing its Lease."""
     job_key: Callable[[str], str]
     """Returns the key of a job from its unique id."""
     want_model: Callable[[str], tuple[PodView, ...]]
@@ -82,7 +82,8 @@ class KubeJobStore:
             problem = str(error)
         else:
             return self.job
-        # Outside the handler, with little of the spec: the error is kept until the job changes, with all it refers to.
+        # The error stays in memory until the job changes, together with its cause and this frame's variables. So it is
+        # raised outside the handler, and `document` is reduced to the fields that `refused_status` reads.
         metadata = {name: meta(document).get(name) for name in ("resourceVersion", "generation")}
         spec = {name: as_object(document.get("spec")).get(name) for name in ("suspend", *_DEADLINES)}
         document = {"metadata": metadata, "spec": spec, "status": document.get("status")}
@@ -90,9 +91,14 @@ class KubeJobStore:
         raise UnreadableJobError(problem)
 
     async def _parse(self, document: Document) -> FederatedJob:
-        """Parse the resource. If it ran and was edited under an operator before 0.4, its claim has the true spec."""
+        """Parse the resource, with the spec that it really runs with.
+
+        Operators before 0.4 wrote no ``status.acceptedSpec``. If a job ran and was edited under one of them, the spec
+        is taken from the annotation on its PersistentVolumeClaim.
+        """
         job = parse(document)
-        if job.status.accepted_spec or job.status.start_time is None or job.metadata.generation == 1:
+        was_edited = job.metadata.generation != 1
+        if job.status.accepted_spec or job.status.start_time is None or not was_edited:
             return job
         try:
             spec = await Volumes(self.api, self.key).spec_of_last_round(job)
@@ -128,28 +134,28 @@ class KubeJobStore:
         Only the job's own namespace is searched, since users who can create jobs there can already use its Secrets. The
         only secret that is passed on is a credential for one model.
         """
-        ask = action.ask
-        known = action.origin
+        source = action.ask
+        chosen = action.origin  # the checkpoint that an earlier search has found; then only its address is missing
         try:
-            document = await self.api.get(JOBS, self.key.namespace, ask.name)
+            document = await self.api.get(JOBS, self.key.namespace, source.name)
             other = parse(document) if document is not None else None
         except (ApiError, UnreadableJobError) as error:
-            raise CallError(f"job {ask.name} cannot be read: {error}") from error
-        if other is None or (known is not None and other.metadata.uid != known.uid):
-            is_final = known is not None
-            message = f"job {ask.name} was deleted" if is_final else f"there is no job {ask.name}"
+            raise CallError(f"job {source.name} cannot be read: {error}") from error
+        if other is None or (chosen is not None and other.metadata.uid != chosen.uid):
+            is_final = chosen is not None
+            message = f"job {source.name} was deleted" if is_final else f"there is no job {source.name}"
             return OriginSeen(attempt=action.attempt, message=message, is_final=is_final)
-        if known is None:
-            search = choose_checkpoint(ask, other, attempt=action.attempt)
+        if chosen is None:
+            search = choose_checkpoint(source, other, attempt=action.attempt)
             if search.origin is not None:
                 self.want_model(other.metadata.uid)  # its aggregator starts together with this job's pods
             return search
-        newest = newest_aggregator(other, self.want_model(known.uid))
-        search = OriginSeen(attempt=action.attempt, origin=known)
+        newest = newest_aggregator(other, self.want_model(chosen.uid))
+        search = OriginSeen(attempt=action.attempt, origin=chosen)
         if newest is None or newest.phase is not PodPhase.READY:
-            return replace(search, message=f"the aggregator of job {ask.name} is not ready to serve it")
-        job_key = self.job_key(known.uid)
-        token = credential(aggregator_key(job_key), model_holder(known.round))
+            return replace(search, message=f"the aggregator of job {source.name} is not ready to serve it")
+        job_key = self.job_key(chosen.uid)
+        token = credential(aggregator_key(job_key), model_holder(chosen.round))
         authority = Authority(job_key, is_ed25519=has_ed25519(other)).certificate() if has_tls(other.spec) else None
         return replace(search, url=newest.url, token=token, authority=authority)
 
@@ -207,17 +213,18 @@ def refused_status(document: Document, problem: str, now: datetime) -> Document 
     was_refused = before.get("status") == ConditionStatus.FALSE
     if was_refused and (before.get("reason"), before.get("message")) == (Reason.INVALID_SPEC, problem):
         return _expired_status(document, before, now)
+    refused_since = time(before.get("lastTransitionTime")) if was_refused else None
     condition = Condition(
         type=ConditionType.ACCEPTED,
         status=ConditionStatus.FALSE,
         reason=Reason.INVALID_SPEC,
         message=problem,
         observed_generation=integer(meta(document).get("generation")),
-        last_transition_time=(time(before.get("lastTransitionTime")) if was_refused else None) or now,
+        last_transition_time=refused_since or now,
     )
     others = [item for item in conditions if item.get("type") != ConditionType.ACCEPTED]
-    told = {"conditions": [dump(condition), *others], "reason": Reason.INVALID_SPEC.value, "message": problem}
-    return {"phase": Phase.PENDING.value, **status, **told}
+    refusal = {"conditions": [dump(condition), *others], "reason": Reason.INVALID_SPEC.value, "message": problem}
+    return {"phase": Phase.PENDING.value, **status, **refusal}
 
 
 def _expired_status(document: Document, refusal: Document, now: datetime) -> Document | None:
@@ -226,7 +233,8 @@ def _expired_status(document: Document, refusal: Document, now: datetime) -> Doc
     status = as_object(document.get("status"))
     if status.get("phase") != Phase.PENDING or spec.get("suspend"):
         return None
-    seconds = min(filter(None, (integer(spec.get(name)) for name in _DEADLINES)), default=None)
+    limits = [integer(spec.get(name)) for name in _DEADLINES]
+    seconds = min((limit for limit in limits if limit), default=None)
     refused_at = time(refusal.get("lastTransitionTime"))
     if seconds is None or refused_at is None or now < after(refused_at, seconds):
         return None

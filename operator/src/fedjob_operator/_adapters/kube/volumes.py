@@ -1,7 +1,9 @@
 """Keep the aggregators' claims after their job, and hand them to a job that continues it.
 
-A claim names its holder. Another job replaces that name, by resource version, only when the holder and its aggregators
-are gone. All jobs take the claims of standbys in the same order, so the first claim decides between two of them.
+Two annotations of a PersistentVolumeClaim serve this. Its record has what is needed to continue its rounds, such as the
+spec. Its holder is the one job that may use it. Another job replaces the holder, by resource version, only when that
+and its aggregators are gone. All jobs take the claims of standbys in the same order, so the first claim decides between
+two of them.
 """
 
 import logging
@@ -68,20 +70,23 @@ class Volumes:
         self._api = api
         self._key = key
         self.recorded: object = None
-        """The changing parts of the record as they were written last."""
+        """The job's generation and its recovery from a divergence when `keep` last wrote the record."""
 
     def is_kept(self, job: FederatedJob) -> bool:
         """Return whether `keep` has nothing new to write."""
         return self.recorded == (job.metadata.generation, _recovery(job))
 
     async def keep(self, job: FederatedJob) -> None:
-        """Record the job on its claims and a claim on the job, and free the claims unless they end with it."""
+        """Annotate the claims with the job, and the job with its first claim.
+
+        The claims also lose their owner reference, unless the spec says that they are deleted with the job.
+        """
         status = job.status
         recovery = _recovery(job)
         names = tuple(claim_name(job, index) for index in range(job.spec.aggregator.replicas))
-        first = status.volume.job if status.volume else self._key.name
+        first_job = status.volume.job if status.volume else self._key.name
         record = VolumeRecord(
-            volume=KeptVolume(claims=names, job=first, job_uid=job.training_uid, recovery=recovery),
+            volume=KeptVolume(claims=names, job=first_job, job_uid=job.training_uid, recovery=recovery),
             namespace=self._key.namespace,
             spec=recorded_spec(job.spec),
             layout=status.layout,
@@ -90,11 +95,11 @@ class Volumes:
         )
         for claim in await self._existing(names):
             if label(claim, MANAGED_BY_LABEL) == MANAGER:  # the chart's admission policy protects all others
-                await self._hold(job, claim, record, may_own=True)
-        await self._mark(job, names[0])
+                await self._write_holder(job, claim, record, may_own=True)
+        await self._annotate_job(job, names[0])
         self.recorded = job.metadata.generation, recovery
 
-    async def _mark(self, job: FederatedJob, claim: str) -> None:
+    async def _annotate_job(self, job: FederatedJob, claim: str) -> None:
         annotations = job.metadata.annotations
         mark = f"{self._key.name}/{claim}"
         if annotations.get(CLAIM_ANNOTATION) == mark:
@@ -133,32 +138,38 @@ class Volumes:
     async def _restored_claim(self, job: FederatedJob) -> str | None:
         """Return the claim of a job from a backup. A manifest that is only applied again has none."""
         key = self._key
-        mark = job.metadata.annotations.get(CLAIM_ANNOTATION, "")
-        if mark == START_ANEW or mark.startswith(f"{key.name}/"):
-            return mark.partition("/")[2] or None
+        annotation = job.metadata.annotations.get(CLAIM_ANNOTATION, "")
+        if annotation == START_ANEW:
+            return None
+        if annotation.startswith(f"{key.name}/"):  # JOB/CLAIM; a copy of the job under another name ignores it
+            return annotation.removeprefix(f"{key.name}/") or None
         listed = await self._api.list(CLAIMS, key.namespace, labels=f"{JOB_LABEL}={key.name}")
         kept = [claim for claim in listed if is_leftover(claim, key.name) and "-aggregator-" in name_of(claim)]
         if not kept:
             return None
+        # Earlier jobs of this name may have left claims too. A restored Service has the id of the job in the backup.
         service = await self._api.get(SERVICES, key.namespace, service_name(job))
-        earlier = label(service, JOB_UID_LABEL) if service and is_leftover(service, key.name) else key.uid
-        if job_claims := [claim for claim in kept if label(claim, JOB_UID_LABEL) in (earlier, key.uid)]:
+        earlier_uid = label(service, JOB_UID_LABEL) if service and is_leftover(service, key.name) else key.uid
+        if job_claims := [claim for claim in kept if label(claim, JOB_UID_LABEL) in (earlier_uid, key.uid)]:
             return name_of(job_claims[0])
-        if names := [name_of(claim) for claim in kept if RESTORED_LABEL in job.metadata.labels or _is_restored(claim)]:
-            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{names[0] if len(names) == 1 else 'CLAIM'}"
+        is_job_restored = RESTORED_LABEL in job.metadata.labels
+        if names := [name_of(claim) for claim in kept if is_job_restored or _is_restored(claim)]:
+            suggested = names[0] if len(names) == 1 else "CLAIM"
+            how = f"annotate the job with {CLAIM_ANNOTATION}={key.name}/{suggested}"
             raise VolumeRefusedError(Reason.CANNOT_CONTINUE, f"to continue from {shortened(names, 5, ' or ')}, {how}")
         return None
 
     async def _take(self, job: FederatedJob, name: str) -> VolumeRecord:
-        record = await self._record(job, name)
+        record = await self._fitting_record(job, name)
         claims = await self._existing(record.volume.claims)
-        for holder in {holder_of(claim) for claim in claims} - {(self._key.name, self._key.uid)}:
-            await self._check_gone(job, name, *holder)
+        other_holders = {holder_of(claim) for claim in claims} - {(self._key.name, self._key.uid)}
+        for holder_name, holder_uid in other_holders:
+            await self._check_gone(job, claim=name, name=holder_name, uid=holder_uid)
         for claim in claims:
-            await self._hold(job, claim, record, may_own=False)
+            await self._write_holder(job, claim, record, may_own=False)
         return record
 
-    async def _record(self, job: FederatedJob, name: str) -> VolumeRecord:
+    async def _fitting_record(self, job: FederatedJob, name: str) -> VolumeRecord:
         """Return the record of a claim that fits the job, with a claim for each of its aggregators."""
         refusal = partial(VolumeRefusedError, Reason.CANNOT_CONTINUE)
         claim = await self._api.get(CLAIMS, self._key.namespace, name)
@@ -180,22 +191,27 @@ class Volumes:
             raise refusal(problem)
         count = job.spec.aggregator.replicas
         names = record.volume.claims
-        if count == 1 == len(names):
-            names = (name,)  # it may be a copy
+        if count == 1 and len(names) == 1:
+            names = (name,)  # the claim may be a copy, whose record has the name of the original
         elif record.spec is None:
+            # Such a record may list only this claim. The names of the others differ in the last digit, their index.
             names = tuple(f"{name[:-1]}{index}" for index in range(count))
         if name not in names or len(names) != count:
             raise refusal(f"the job needs an aggregator for each of the claims {', '.join(names)}, under these names")
         return record.model_copy(update={"volume": record.volume.model_copy(update={"claims": names})})
 
     async def _check_gone(self, job: FederatedJob, claim: str, name: str, uid: str) -> None:
-        """Refuse while a claim's holder or its aggregators exist. Delete a mere reader, and restored pods."""
+        """Refuse while a claim's holder, the job with ``name`` and ``uid``, or its aggregators exist.
+
+        A holder with ``readOnly`` is deleted in favour of a job that trains. So are pods that a restore has left.
+        """
         api = self._api
         namespace = self._key.namespace
         holder = await api.get(JOBS, namespace, name) if name else None
         if holder is not None and uid_of(holder) == uid:
             storage = as_object(as_object(holder["spec"].get("aggregator")).get("storage"))
-            if job.spec.aggregator.storage.read_only or not storage.get("readOnly"):
+            holder_gives_way = storage.get("readOnly") and not job.spec.aggregator.storage.read_only
+            if not holder_gives_way:
                 raise VolumeRefusedError(Reason.VOLUME_IN_USE, f"claim {claim} belongs to job {name}, which exists")
             await api.delete(JOBS, namespace, name, uid=uid)
         pods = await api.list(PODS, namespace, labels=f"{JOB_UID_LABEL}={uid}")
@@ -210,24 +226,25 @@ class Volumes:
     async def _existing(self, names: Iterable[str]) -> list[Document]:
         return [claim for name in names if (claim := await self._api.get(CLAIMS, self._key.namespace, name))]
 
-    async def _hold(self, job: FederatedJob, claim: Document, record: VolumeRecord, *, may_own: bool) -> None:
-        """Write holder and record. A job owns a claim only if it trains on it."""
+    async def _write_holder(self, job: FederatedJob, claim: Document, record: VolumeRecord, *, may_own: bool) -> None:
+        """Write holder and record. ``may_own`` allows an owner reference, and is true once the job trains."""
         key = self._key
         storage = job.spec.aggregator.storage
         metadata = dict(meta(claim))
-        notes = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
+        annotations = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
         if not storage.read_only:
-            notes[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
+            annotations[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
             owned_metadata = owned(job, "v1", "PersistentVolumeClaim", name_of(claim))["metadata"]
             owners = [
                 reference for reference in entries(metadata.get("ownerReferences")) if reference.get("kind") != KIND
             ]
-            if may_own and storage.retention_policy.when_deleted is WhenDeleted.DELETE and not storage.claim_name:
+            ends_with_job = storage.retention_policy.when_deleted is WhenDeleted.DELETE and not storage.claim_name
+            if may_own and ends_with_job:
                 owners += owned_metadata["ownerReferences"]
             metadata["labels"] = {**metadata["labels"], **owned_metadata["labels"]}
             if owners or "ownerReferences" in metadata:
                 metadata["ownerReferences"] = owners
-        metadata["annotations"] = {**as_object(metadata.get("annotations")), **notes}
+        metadata["annotations"] = {**as_object(metadata.get("annotations")), **annotations}
         if metadata != meta(claim):
             await self._api.replace(CLAIMS, key.namespace, {**claim, "metadata": metadata})
 
@@ -241,4 +258,6 @@ def _is_restored(claim: Document) -> bool:
         record = record_of(claim)
     except ValueError:
         return False
-    return record.claim_uid != uid_of(claim) if record and record.claim_uid else bool(label(claim, RESTORED_LABEL))
+    if record and record.claim_uid:
+        return record.claim_uid != uid_of(claim)  # a restore keeps the annotations, but assigns a new unique id
+    return bool(label(claim, RESTORED_LABEL))

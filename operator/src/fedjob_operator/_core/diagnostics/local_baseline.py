@@ -27,7 +27,7 @@ AT_THE_SITES: Final = "each site has its own comparison, which `fedjob-client co
 
 
 def goal_of(spec: FederatedJobSpec) -> Goal | None:
-    """Return the objective, which decides before other metrics."""
+    """Return the metric of ``spec.objective`` and its direction. A comparison prefers it to other metrics."""
     if (objective := spec.objective) is None:
         return None
     return Goal(metric=objective.metric.removeprefix("clients/"), is_higher_better=objective.mode is ObjectiveMode.MAX)
@@ -39,7 +39,7 @@ def judged(job: FederatedJob, baseline: Baseline | None) -> Judged:
 
 
 def in_words(findings: Mapping[str, Finding]) -> str:
-    """Sum up the findings of some sites, by their names."""
+    """Sum up in one line at which sites which model is better, given each site's finding by its name."""
     parts = []
     for finding in Finding:
         names = [name for name, site_finding in findings.items() if site_finding is finding]
@@ -79,5 +79,6 @@ def baseline_line(job: FederatedJob) -> str:
     """Return the summary for a terminal; empty if there is none."""
     if (summary := job.status.local_baseline) is None:
         return ""
-    reason = "; `fedjob report` says why a site is not compared" if Finding.MISSING in summary.message else ""
-    return f"{summary.message} (round {summary.round}, on each site's own held-out data){reason}"
+    lacks_sites = Finding.MISSING in summary.message  # a finding is its own text, which `in_words` puts there
+    hint = "; `fedjob report` says why a site is not compared" if lacks_sites else ""
+    return f"{summary.message} (round {summary.round}, on each site's own held-out data){hint}"

@@ -18,23 +18,26 @@ JOB_PARAMETERS: Final = frozenset(
     | {"ignore", "categorical", "numeric", "reference", "missing"}
 )
 """The parameters that a member takes from a job."""
-_PARAMETER: Final = re.compile(r"\bdata\.parameters\.(\w+)")
+_PARAMETER: Final = re.compile(r"\bdata\.parameters\.(?P<name>\w+)")
 
 
 def with_member_advice(spec: FederatedJobSpec, survey: TableSurvey) -> TableSurvey:
     """Return a survey whose lines name the key of the policy for each parameter that only a member's site may set."""
-    members = [group for group in spec.client_groups if group.external]
-    if not members:
+    member_groups = [group for group in spec.client_groups if group.external]
+    if not member_groups:
         return survey
-    name = data_set_name(spec, members[0].data) or "NAME"
+    has_only_members = len(member_groups) == len(spec.client_groups)
+    data_set = data_set_name(spec, member_groups[0].data) or "NAME"
 
-    def reworded(parameter: re.Match[str]) -> str:
-        if parameter[1] in JOB_PARAMETERS:
-            return parameter[0]
-        key = f"the site policy's data.{name}.{parameter[1]}"
-        if len(members) == len(spec.client_groups):
-            return key
-        return f"{parameter[0]} or, at a member, {key}"
+    def reworded(mention: re.Match[str]) -> str:
+        job_field = mention.group()
+        parameter = mention["name"]
+        if parameter in JOB_PARAMETERS:
+            return job_field
+        policy_key = f"the site policy's data.{data_set}.{parameter}"
+        if has_only_members:
+            return policy_key
+        return f"{job_field} or, at a member, {policy_key}"
 
     def lines(texts: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(_PARAMETER.sub(reworded, text)[:MAX_MESSAGE] for text in texts)

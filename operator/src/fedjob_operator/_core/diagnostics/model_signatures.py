@@ -31,23 +31,27 @@ def compare_announced(context: Context) -> Step | None:
     """Fail a job whose ready programs disagree, before it has trained."""
     if context.status.rounds.committed >= 1:
         return None
-    return _failure(context, disagreement(_announced(context), partial(_name, context.job)))
+    return _failure(context, disagreement(_announced(context), partial(_program_name, context.job)))
 
 
 def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
     """Fail a job in which an evaluation of a round, or a program that has started since, contradicts the trainings."""
     for client, answer in _evaluations(context, record):
         if answer.reason == Reason.CLIENTS_DISAGREE:
-            return _failure(context, f"{_name(context.job, client)}: {answer.message}")
-    return _failure(context, disagreement(_round_signatures(context, record), partial(_name, context.job)))
+            return _failure(context, f"{_program_name(context.job, client)}: {answer.message}")
+    return _failure(context, disagreement(_round_signatures(context, record), partial(_program_name, context.job)))
 
 
 def with_class_warning(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
-    """Warn once of classes that differ in the data sets of trainers whose own code may make up for that."""
+    """Warn once if the classes differ between the data sets of custom trainers.
+
+    That does not fail the job, since their code may map the classes to a common numbering.
+    """
     known = status.warnings or ()
     if any(earlier.reason == CLASSES_DIFFER for earlier in known):
         return status
-    if (message := doubt(_round_signatures(context, record), partial(_name, context.job))) is None:
+    message = doubt(_round_signatures(context, record), partial(_program_name, context.job))
+    if message is None:
         return status
     warning = JobWarning(reason=CLASSES_DIFFER, round=record.round, message=message)
     return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
@@ -79,9 +83,9 @@ def reported_disagreement(context: Context, failures: Iterable[FailedClient]) ->
     """Fail a job in which the aggregator or a participant has found a disagreement. No other attempt would mend it."""
     for failure in failures:
         if failure.reason == Reason.CLIENTS_DISAGREE:
-            message = with_site_names(failure.message, partial(_name, context.job))
+            message = with_site_names(failure.message, partial(_program_name, context.job))
             if message == failure.message:  # it names no sites, so it is a participant's message about itself
-                message = f"{_name(context.job, failure.client)}: {message}"
+                message = f"{_program_name(context.job, failure.client)}: {message}"
             return _failure(context, message)
     return None
 
@@ -89,6 +93,7 @@ def reported_disagreement(context: Context, failures: Iterable[FailedClient]) ->
 def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
     """Yield the signatures that the ready clients and the evaluator reported when they started."""
     pods = context.pods
+    # A pod with several clients counts once, under the index of its first.
     ready = {index: pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready}
     programs = sorted(ready.items())
     if pods.evaluator and pods.evaluator.pod:
@@ -100,10 +105,11 @@ def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
 
 
 def _failure(context: Context, message: str | None) -> Step | None:
+    """Return the step that fails the job with the message about a disagreement; ``None`` without a message."""
     return failed(context, context.status, Reason.CLIENTS_DISAGREE, message[:MAX_MESSAGE]) if message else None
 
 
-def _name(job: FederatedJob, client: int) -> str:
+def _program_name(job: FederatedJob, client: int) -> str:
     if client == EVALUATOR:
         return "the evaluator"
     return site_name(job, client) if client in client_indices(job.status.layout) else f"client {client}"

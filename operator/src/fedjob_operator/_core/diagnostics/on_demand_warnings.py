@@ -30,12 +30,16 @@ def on_demand_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple
 
 
 def _unlimited_weight(job: FederatedJob, record: RoundRecord) -> str | None:
+    """Return a warning if the largest client has a weight that ``maxWeightRatio`` would have limited."""
     strategy = job.spec.strategy
     if update_weighting(job.spec) is Weighting.UNIFORM or traits(job.spec).keeps_memory:
         return None
     limit = weight_limit(strategy, [contributor.examples for contributor in record.contributors])
     largest = max(record.contributors, key=lambda contributor: contributor.examples, default=None)
-    if limit is None or largest is None or limit == strategy.max_examples or largest.examples <= limit:
+    if limit is None or largest is None:
+        return None
+    is_enforced = limit == strategy.max_examples  # unlike the ratio, this limit is known before the round
+    if is_enforced or largest.examples <= limit:
         return None
     return (
         f"{client_title(job, largest.client)} has {largest.examples} examples, more than {strategy.max_weight_ratio:g} "
@@ -46,7 +50,9 @@ def _unlimited_weight(job: FederatedJob, record: RoundRecord) -> str | None:
 
 def _unmatched_columns(job: FederatedJob) -> str | None:
     groups = [group for group in job.spec.client_groups if built_in_data(job.spec, group) == "csv"]
-    if job.status.columns is not None or sum(map(group_size, groups)) < 2:
+    has_common_order = job.status.columns is not None
+    csv_clients = sum(group_size(group) for group in groups)
+    if has_common_order or csv_clients < 2:
         return None
     return (
         "with clientPods PerRound the first client fixes the order of csv columns, but it has told none, so they are "

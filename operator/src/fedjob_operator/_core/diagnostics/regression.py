@@ -15,8 +15,12 @@ from fedjob_protocol.aggregator_api import RoundRecord
 
 
 def excess_parameters(spec: FederatedJobSpec, preparation: Preparation) -> str | None:
-    """Return why the surveyed columns are too many for the job's regression, if they are."""
-    parameters = len(preparation.terms) + built_in_model(spec).has_intercept
+    """Return why the surveyed columns are too many for the job's regression, if they are.
+
+    ``preparation`` says how the columns become terms, each with one coefficient. A categorical column has several.
+    """
+    intercepts = 1 if built_in_model(spec).has_intercept else 0
+    parameters = len(preparation.terms) + intercepts
     if not traits(spec).fits_regression or parameters <= MAX_PARAMETERS or spec.model.init_from:
         return None
     widest = max(preparation.inputs, key=lambda feature: len(feature.levels or ()))
@@ -27,14 +31,14 @@ def excess_parameters(spec: FederatedJobSpec, preparation: Preparation) -> str |
 
 def regression_warnings(record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield the reason and the message of each warning about a round."""
-    if record.confounded:
+    if record.confounded:  # how an intercept for each site would change the estimates
         cause = f"the site confounds the model: within sites, the coefficient of {shortened(record.confounded, 4)}"
         yield "SiteConfounds", f"{cause}; to adjust for the site, use --formula with the term .site"
     if record.fit is None:
         return
     terms_by_reason: dict[str, list[str]] = {}
     for term in record.fit.inestimable or ():
-        name = "=".join(part for part in (term.column, term.level) if part)
+        name = "=".join(part for part in (term.column, term.level) if part)  # "age", "sex=female", or empty
         terms_by_reason.setdefault(term.reason, []).append(name or INTERCEPT)
     lines = [f"there is no estimate of {shortened(names, 6)}: {reason}" for reason, names in terms_by_reason.items()]
     if lines:

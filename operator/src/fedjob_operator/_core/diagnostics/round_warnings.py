@@ -39,7 +39,7 @@ DISCREPANCIES: Final[Mapping[str, str]] = {
     Discrepancy.CODE_DIFFERS: "the code of the trainer or algorithm at {} differs from that of other clients with the "
     "same class; their logs list its modules: install one version everywhere, and restart the clients",
 }
-"""The warnings whose message each round renews. A record also lists the clients of the earlier rounds."""
+"""Warnings whose message each round replaces. No name is lost, since a record also lists those of earlier rounds."""
 
 
 def round_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -63,29 +63,31 @@ def round_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
 
 
 def _has_custom_trainer(job: FederatedJob, client: int) -> bool:
-    return any(group.trainer for entry, group in groups_of(job) if 0 <= client - entry.first < entry.count)
+    return any(group.trainer for entry, group in groups_of(job) if entry.first <= client < entry.first + entry.count)
 
 
-def _named(job: FederatedJob, clients: Iterable[int]) -> str:
+def _client_names(job: FederatedJob, clients: Iterable[int]) -> str:
     return shortened([client_title(job, client) for client in clients], MAX_NAMED)
 
 
-def _is_directed(job: FederatedJob) -> bool:
+def _has_server_app(job: FederatedJob) -> bool:
     """Return whether a running ServerApp of Flower sends the settings, and combines the metrics."""
+    # Only a job that a ServerApp has started has the parameter `stage`: its number among the jobs of that app.
     return has_flower_app(job.spec) and "stage" in job.spec.model.parameters
 
 
 def _zero_update(job: FederatedJob, record: RoundRecord) -> str | None:
-    zeros = list(record.contributors)
-    if not record.is_zero_total:
-        zeros = [update for update in zeros if Notice.ZERO_UPDATE in (update.notices or ())]
+    zero_updates = list(record.contributors)
+    if not record.is_zero_total:  # with secure aggregation, only the sum is known, and then all count
+        zero_updates = [update for update in zero_updates if Notice.ZERO_UPDATE in (update.notices or ())]
     if record.round > 1:  # a built-in model that stops moving has converged
-        zeros = [update for update in zeros if _has_custom_trainer(job, update.client)]
-    if _is_directed(job):  # a round that only evaluates has such placeholders
-        zeros = [update for update in zeros if update.examples != 1]
-    if not zeros:
+        zero_updates = [update for update in zero_updates if _has_custom_trainer(job, update.client)]
+    if _has_server_app(job):  # in a round that only evaluates, clients send zeros with one example as a placeholder
+        zero_updates = [update for update in zero_updates if update.examples != 1]
+    if not zero_updates:
         return None
-    whose = "all clients together" if record.is_zero_total else _named(job, (update.client for update in zeros))
+    clients = [update.client for update in zero_updates]
+    whose = "all clients together" if record.is_zero_total else _client_names(job, clients)
     return (
         f"the update of {whose} in round {record.round} is all zeros; unless the model has converged, check that the "
         "loop runs in every round, and that its optimizer has the shared parameters and a learning rate above 0"
@@ -106,13 +108,13 @@ def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
         if names := expected.keys() & (contributor.unread or ()):
             clients.append(contributor.client)
             unread |= names
-    if not clients or _is_directed(job):
+    if not clients or _has_server_app(job):
         return None
     ignored = [expected[name] for name in expected if name in unread]
     settings = ", ".join(setting for setting, _ in ignored)
     sources = ", ".join(dict.fromkeys(source for _, source in ignored))
     return (
-        f"the trainer of {_named(job, clients)} did not read {settings} in round "
+        f"the trainer of {_client_names(job, clients)} did not read {settings} in round "
         f"{record.round}, so that had no effect; use {sources} in the trainer, or remove it from the manifest"
     )
 
@@ -121,18 +123,20 @@ def _unweighted_evaluation(job: FederatedJob, record: RoundRecord) -> str | None
     clients = []
     for evaluation in record.client_evaluations:
         # With secure aggregation, a client's own metrics are not in the record.
-        is_in_mean = evaluation.metrics or (record.metrics and not evaluation.problem)
+        is_in_masked_sum = record.metrics and not evaluation.problem
+        is_in_mean = evaluation.metrics or is_in_masked_sum
         if is_in_mean and evaluation.examples is None and _has_custom_trainer(job, evaluation.client):
             clients.append(evaluation.client)
-    if not clients or num_clients(job.spec) == 1 or not takes_mean(job.spec.strategy) or _is_directed(job):
+    if not clients or num_clients(job.spec) == 1 or not takes_mean(job.spec.strategy) or _has_server_app(job):
         return None
     return (
         f"the mean of the metrics is not weighted by examples, since their number is not known at "
-        f"{_named(job, clients)}; set self.num_test_examples in the trainer's evaluate"
+        f"{_client_names(job, clients)}; set self.num_test_examples in the trainer's evaluate"
     )
 
 
 def _untrained_layers(job: FederatedJob, record: RoundRecord) -> str | None:
+    """Warn if personal layers, which each client trains and keeps for itself, were evaluated without training."""
     spec = job.spec
     if not spec.model.exclude or not record.metrics:
         return None

@@ -41,12 +41,17 @@ MESSAGES: Final[Mapping[Notice, str]] = {
 
 
 def with_warnings(job: FederatedJob, known: Sequence[JobWarning], record: RoundRecord) -> tuple[JobWarning, ...]:
-    """Add the warnings about a round. Each reason is listed once; warnings about results take the remaining room."""
+    """Return the ``known`` warnings with those about a round. Each reason is listed once.
+
+    The job's workload may also warn about its results, such as a study's estimates. Those warnings are built anew in
+    each round, and take the remaining room.
+    """
     workload = status_rules_of(job.spec)
     by_reason = {warning.reason: warning for warning in known if warning.reason != workload.result_warning_reason}
     for reason, message in _warnings(job, record):
         earlier = by_reason.get(reason)
-        if earlier is None or reason in DISCREPANCIES:
+        is_renewed = reason in DISCREPANCIES  # changed data or code: a later message may name more clients
+        if earlier is None or is_renewed:
             first_round = earlier.round if earlier else record.round
             by_reason[reason] = JobWarning(reason=reason, round=first_round, message=message[:MAX_MESSAGE])
     warnings = list(by_reason.values())[:MAX_WARNINGS]
@@ -74,9 +79,9 @@ def _weight_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[s
         yield "WeightLimited", message
     elif message := _limited_metrics(job, record):
         yield "MetricWeightLimited", f"in the mean of the metrics, {message}"
-    empty = [contributor.client for contributor in record.contributors if not contributor.examples]
-    if record.round and empty and not status_rules_of(job.spec).warns_of_empty_clients:
-        cause = f"no training examples at {_named(job, empty)}, so the weight is 0"
+    empty_clients = [contributor.client for contributor in record.contributors if not contributor.examples]
+    if record.round and empty_clients and not status_rules_of(job.spec).warns_of_empty_clients:
+        cause = f"no training examples at {_client_names(job, empty_clients)}, so the weight is 0"
         yield "NoExamples", f"{cause}; check the data and batchSize"
 
 
@@ -90,7 +95,8 @@ def _limited_update(job: FederatedJob, record: RoundRecord) -> str | None:
 
 
 def _limited_metrics(job: FederatedJob, record: RoundRecord) -> str | None:
-    if record.sums is not None or not takes_mean(job.spec.strategy):
+    has_pooled_metrics = record.sums is not None  # these follow from totals, without a weight for each client
+    if has_pooled_metrics or not takes_mean(job.spec.strategy):
         return None
     limit = max((evaluation.weight or 0 for evaluation in record.client_evaluations), default=0)
     if not limit:
@@ -102,7 +108,8 @@ def _limited_metrics(job: FederatedJob, record: RoundRecord) -> str | None:
 def _describe_limit(job: FederatedJob, examples: Mapping[int, int], limit: float) -> str | None:
     """Return how a limit of the weights changes the share of the largest client, if it does."""
     client = max(examples, key=lambda index: examples[index])
-    if all(count in (0, examples[client]) for count in examples.values()):
+    are_equally_large = all(count in (0, examples[client]) for count in examples.values())
+    if are_equally_large:
         return None
     full_share = examples[client] / sum(examples.values())
     share = limit / sum(min(count, limit) for count in examples.values())
@@ -135,10 +142,10 @@ def _notice_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[s
             continue
         clients = [contributor.client for contributor in record.contributors if notice in (contributor.notices or ())]
         if clients:
-            yield notice.value, message.format(_named(job, clients))
+            yield notice.value, message.format(_client_names(job, clients))
 
 
-def _named(job: FederatedJob, clients: Sequence[int]) -> str:
+def _client_names(job: FederatedJob, clients: Sequence[int]) -> str:
     return shortened([client_title(job, client) for client in clients], MAX_NAMED)
 
 
@@ -157,7 +164,8 @@ def non_finite_loss(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
             name = _non_finite_name(evaluation.problem, evaluation.metrics, minimised)
             if name and evaluation.examples:
                 return f"the metric {name[:MAX_METRIC_NAME]} of client {evaluation.client}"
-    if minimised in metrics or any(map(is_loss, metrics)):
+    has_evaluated_loss = minimised in metrics or any(map(is_loss, metrics))
+    if has_evaluated_loss:
         return None
     trained = [contributor for contributor in record.contributors if contributor.examples]
     if trained and all(Notice.NON_FINITE_LOSS in (contributor.notices or ()) for contributor in trained):
@@ -166,7 +174,11 @@ def non_finite_loss(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
 
 
 def _non_finite_name(problem: str | None, finite: Mapping[str, float], minimised: str | None) -> str | None:
-    """Return the loss that an evaluation's problem calls not finite. Other losses count only if none is finite."""
+    """Return the loss that an evaluation's ``problem`` message calls not finite.
+
+    ``loss`` and the ``minimised`` metric of the objective always count. A loss with another name counts only if there
+    is no loss among the ``finite`` metrics.
+    """
     names = non_finite_metrics(problem)
     if "loss" in names:
         return "loss"

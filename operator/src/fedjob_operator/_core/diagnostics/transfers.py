@@ -15,7 +15,7 @@ from fedjob_protocol.aggregator_api import FailedClient
 
 MAX_NAMED: Final = 3
 MAX_CAUSE: Final = 500
-"""Characters of a client's message that leave room for the remedy."""
+"""Length to which a client's message is cut, so that there is room for the remedy."""
 REMEDIES: Final[Mapping[str, str]] = {
     "status 413": "Raise the limit on the size of requests in the proxy; for nginx, set `client_max_body_size 0`.",
     "without a valid Content-Length": "Let the proxy pass models on unchanged, without compression.",
@@ -37,5 +37,6 @@ def given_up(job: FederatedJob, failures: Iterable[FailedClient]) -> str | None:
 
 def with_remedy(cause: str) -> str:
     """Return the cause of a failed transfer, followed by the next step."""
-    remedy = next((text for words, text in REMEDIES.items() if words in cause), Reason.TRANSFER_FAILED.remedy)
+    specific_remedies = (text for phrase, text in REMEDIES.items() if phrase in cause)
+    remedy = next(specific_remedies, Reason.TRANSFER_FAILED.remedy)
     return f"{cause[:MAX_CAUSE]}. {remedy.rstrip('.')}"

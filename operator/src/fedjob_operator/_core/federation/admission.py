@@ -3,6 +3,9 @@
 The analysis is all that the job may ask of a site. Each site gives its verdict on that, and the hub admits the job once
 enough have approved and are free. The decision calls `await_admission` in each pass, before it plans pods.
 
+A view is the hub's last answer about the job. A site is gone if it has rejected the job or was removed; if only its
+policy refuses the job, it may still change that. `lacks` puts into words what keeps some sites from taking part.
+
 A job that has not started waits without pods. One that has started keeps them for a while, since they may have state.
 """
 
@@ -52,13 +55,15 @@ def await_admission(context: Context) -> Step | None:
         return hold(context, _proposed(status, federation, analysis))
     if view := active_view(context):
         return _follow(context, federation, view, analysis)
-    if federation.admitted_at is None or _cannot_start(context, None):
+    if federation.admitted_at is None or _cannot_start(context, view=None):
         return hold(context, status)
-    # The lease may have ended while no operator ran.
-    return None if Announce.KEY in context.seen.failures else Step(status=status)
+    # The admission may have expired while no operator ran. So wait for the hub's answer, unless it cannot be reached.
+    is_hub_unreachable = Announce.KEY in context.seen.failures
+    return None if is_hub_unreachable else Step(status=status)
 
 
 def _proposed(status: FederatedJobStatus, federation: JobFederation, analysis: JobScope) -> FederatedJobStatus:
+    """Return the status for a new or changed analysis, on which no site has given a verdict."""
     digests = {"analysis": analysis.digest, "code": analysis.code, "init_from": analysis.init_from}
     sites = tuple(SiteVerdict(name=name) for name in federation.names)
     return with_federation(status, **digests, sites=sites, admitted_at=None)
@@ -73,7 +78,8 @@ def _follow(context: Context, federation: JobFederation, view: JobView, analysis
         return hold(context, with_federation(status, admitted_at=None), view)
     if _cannot_start(context, view):
         return hold(context, status, view)
-    if federation.admitted_at is None or (status.start_time is None and status.startup is None):
+    needs_startup = status.start_time is None and status.startup is None
+    if federation.admitted_at is None or needs_startup:
         return _admitted(context, with_federation(status, admitted_at=context.now, approved_rounds=analysis.rounds))
     return None if status.federation == federation else Step(status=status)
 
@@ -90,34 +96,41 @@ def _verdicts(federation: JobFederation, view: JobView) -> tuple[SiteVerdict, ..
 def _final_refusal(context: Context, view: JobView) -> Cause | None:
     """Return why waiting cannot help. As long as one site does not refuse, the others may change their policies."""
     gone = [site for site in view.sites if site.verdict in GONE]
-    left = [site for site in view.sites if site.verdict not in GONE]
+    remaining = [site for site in view.sites if site.verdict not in GONE]
     needed = min_sites(context.spec)
     is_rejected = any(site.verdict is Verdict.REJECTED for site in gone)
     reason = Reason.REJECTED_BY_SITE if is_rejected else Reason.SITE_REMOVED
-    if len(left) < needed:
+    if len(remaining) < needed:
         return Cause(reason=reason, message=f"the job needs {needed} of its {len(view.sites)} sites; {lacks(gone)}")
     status = context.status
-    sealed = context.status.secure_sum
-    is_open = sealed and sealed.round > status.rounds.committed and sealed.purpose is not Purpose.EVALUATION
-    if sealed and sealed.seal and is_open and quorum_loss(status):
+    secure_sum = status.secure_sum
+    # The seal fixes the clients of a secure sum. Without one of them, it can be neither unmasked nor begun anew.
+    if secure_sum and secure_sum.seal and quorum_loss(status):
+        is_needed = secure_sum.round > status.rounds.committed and secure_sum.purpose is not Purpose.EVALUATION
         indices = site_indices(context.job)
-        if parties := [site for site in gone if indices.get(site.name) in sealed.clients]:
+        parties = [site for site in gone if indices.get(site.name) in secure_sum.clients]
+        if is_needed and parties:
             return Cause(reason=reason, message=f"a sealed masked sum needs all its parties; {lacks(parties)}")
-    if status.start_time is None and all(site.verdict is Verdict.REFUSED for site in left):
+    if status.start_time is None and all(site.verdict is Verdict.REFUSED for site in remaining):
         return Cause(reason=Reason.REFUSED_BY_SITE, message=f"no site accepts the job; {lacks(view.sites)}")
     return None
 
 
 def _cannot_start(context: Context, view: JobView | None) -> bool:
-    """Return whether the hub or sites went away after the admission. The start is called off before it can fail."""
+    """Return whether the hub or sites went away between the admission and the start.
+
+    An attempt to start gets half of its deadline. Then the job goes back to waiting, so that the attempt cannot fail.
+    """
     status = context.status
     startup = context.status.startup
     if status.start_time is not None or status.holds(ConditionType.CLIENTS_READY):
         return False
     if startup and context.now < after(startup.began_at, context.spec.startup_deadline_seconds / 2):
         return False
-    if view is None or hub_outage(context):
-        return startup is None or hub_outage(context) is not None
+    if hub_outage(context):
+        return True
+    if view is None:  # until the hub answers, no attempt begins, and none is called off
+        return startup is None
     return sum(site.is_admitted and site.is_connected for site in view.sites) < min_sites(context.spec)
 
 
@@ -125,9 +138,13 @@ def hold(context: Context, status: FederatedJobStatus, view: JobView | None = No
     """Return the step that sends no task, creates no pod, and says whom the job waits for."""
     federation = status.federation
     assert federation is not None
-    cause = hub_outage(context) or Cause(reason=Reason.AWAITING_APPROVAL, message=_awaited(context, federation, view))
+    cause = hub_outage(context)
+    if cause is None:
+        cause = Cause(reason=Reason.AWAITING_APPROVAL, message=_waiting_message(context, federation, view))
     # An operator that takes over keeps the message until the hub has answered.
-    if view or cause.reason is not Reason.AWAITING_APPROVAL or status.phase is not Phase.AWAITING_APPROVAL:
+    has_no_news = view is None and cause.reason is Reason.AWAITING_APPROVAL
+    keeps_message = has_no_news and status.phase is Phase.AWAITING_APPROVAL
+    if not keeps_message:
         status = progressing(context, status, cause.reason, cause.message, holds=False)
     if status.start_time is not None:
         since = federation.waiting_since or context.now
@@ -140,7 +157,7 @@ def hold(context: Context, status: FederatedJobStatus, view: JobView | None = No
     return Step(status=status, actions=release_pods(context))
 
 
-def _awaited(context: Context, federation: JobFederation, view: JobView | None) -> str:
+def _waiting_message(context: Context, federation: JobFederation, view: JobView | None) -> str:
     if view is None:
         return f"asking the sites of federation {federation.name}"
     failure = context.seen.failures.get(ShareCode.KEY)
@@ -155,6 +172,7 @@ def _awaited(context: Context, federation: JobFederation, view: JobView | None) 
 
 
 def _admitted(context: Context, status: FederatedJobStatus) -> Step:
+    """Return the step after an admission: a new job starts, and one that ran waits for the clients of its sites."""
     if not remaining_pods(context):
         status = status.model_copy(update={"released_at": context.now})
     if status.start_time is None:
@@ -166,7 +184,10 @@ def _admitted(context: Context, status: FederatedJobStatus) -> Step:
 
 
 def with_admitted_members(context: Context) -> Context:
-    """Count the members that the hub shuts out as lost, so that they get no task. The aggregator takes longer."""
+    """Count the clients (members) of sites that the hub does not admit as lost, so that they get no task.
+
+    The aggregator would notice their absence only later.
+    """
     view = active_view(context)
     members = context.seen.members
     if view is None or not members or all(site.is_admitted for site in view.sites):

@@ -3,6 +3,8 @@
 The hub is the program that the sites connect to. An announcement is a lease, which the decision keeps renewing, so a
 deleted job frees its sites without a finalizer. After the job's end, `publish` takes over. The report comes first, so
 that the sites get it together with the model.
+
+The analysis is all that the job may ask of a site; the status has its digest. A view is the hub's answer.
 """
 
 from dataclasses import replace
@@ -38,37 +40,46 @@ def announcements(context: Context) -> tuple[Action, ...]:
     if is_suspended(context.status):
         action = _announce(context, JobState.PAUSED)
         return () if _answer(context, action) else (action,)
-    if federation.analysis != analysis.digest:
+    if federation.analysis != analysis.digest:  # a changed analysis is stored in the status before it is announced
         return ()
     view = active_view(context)
-    lacks_code = view is not None and analysis.code is not None and not _has(view, JobFile.CODE, analysis.code)
+    lacks_code = view is not None and analysis.code is not None and not _has_file(view, JobFile.CODE, analysis.code)
     action = _announce(context, JobState.ACTIVE)
     return (action, ShareCode()) if lacks_code else (action,)
 
 
 def _announce(context: Context, state: JobState, message: str = "") -> Announce:
+    """Return the announcement of a state. With the tag of the last view, the hub delays its answer until a change."""
     seen = context.seen
-    pod = _aggregator(context) if state in (JobState.ACTIVE, JobState.COMPLETE) else None
+    pod = _ready_aggregator(context) if state in (JobState.ACTIVE, JobState.COMPLETE) else None
     assert seen.analysis is not None
     url = pod.url if pod else None
     action = Announce(term=context.status.term, analysis=seen.analysis, state=state, message=message, aggregator=url)
     view = _answer(context, action)
     failure = seen.failures.get(action.key)
-    # A quick answer shows that the hub is back. But only a call that waits learns whether it can fetch the model.
-    may_wait = failure is None or (state is JobState.COMPLETE and failure.code == ErrorCode.UNAVAILABLE)
+    # After a failure, a quick answer shows that the hub is back. But only a call that waits learns whether the hub can
+    # fetch the model.
+    may_wait = failure is None or (state is JobState.COMPLETE and _is_hub_fetching(context))
     return replace(action, seen=view.tag) if view and may_wait else action
 
 
+def _is_hub_fetching(context: Context) -> bool:
+    """Return whether the last announcement was refused as it is while the hub fails to download the model."""
+    failure = context.seen.failures.get(Announce.KEY)
+    return failure is not None and failure.code == ErrorCode.UNAVAILABLE
+
+
 def _answer(context: Context, action: Announce) -> JobView | None:
+    """Return the hub's last view, if it is the answer to this announcement."""
     return context.seen.hub.job if context.seen.hub.announced == action else None
 
 
-def _aggregator(context: Context) -> PodView | None:
+def _ready_aggregator(context: Context) -> PodView | None:
     pod = newest_aggregator(context.job, context.seen.pods)
     return pod if pod and pod.phase is PodPhase.READY else None
 
 
-def _has(view: JobView, name: JobFile, digest: str) -> bool:
+def _has_file(view: JobView, name: JobFile, digest: str) -> bool:
     return any((file.name, file.digest) == (name, digest) for file in view.files)
 
 
@@ -78,15 +89,17 @@ def _has(view: JobView, name: JobFile, digest: str) -> bool:
 def is_publishing(context: Context) -> bool:
     """Return whether the hub has yet to learn the end of a finished job."""
     federation = context.status.federation
-    return bool(federation and federation.analysis and federation.is_published is None and context.seen.analysis)
+    if federation is None or not federation.analysis:  # the job was never announced
+        return False
+    return federation.is_published is None and context.seen.analysis is not None
 
 
 def hub_needs_aggregator(context: Context) -> bool:
     """Return whether a finished job has results for a hub that can take them now."""
     has_results = is_publishing(context) and context.status.holds(ConditionType.COMPLETE)
-    failure = context.seen.failures.get(Announce.KEY)
-    is_fetching = context.platform.looks_after_finished and failure and failure.code == ErrorCode.UNAVAILABLE
-    return has_results and (bool(is_fetching) or _obstacle(context) is None)
+    is_on_cluster = context.platform.looks_after_finished
+    keeps_trying = is_on_cluster and _is_hub_fetching(context)
+    return has_results and (keeps_trying or _obstacle(context) is None)
 
 
 def publish(context: Context, step: Step) -> Step:
@@ -100,7 +113,8 @@ def publish(context: Context, step: Step) -> Step:
         lack = "the sites do not have the results" if is_complete else "the sites were not told of the failure"
         outage = hub_outage(context)
         remedy = "the operator keeps trying"
-        if not context.platform.looks_after_finished:
+        is_local_run = not context.platform.looks_after_finished
+        if is_local_run:
             actions = ()
             remedy = "run the job again with --resume while the hub is running"
         elif outage and outage.reason is Reason.FEDERATION_NOT_FOUND:
@@ -111,10 +125,12 @@ def publish(context: Context, step: Step) -> Step:
 
 
 def _obstacle(context: Context) -> str | None:
+    """Return why the end of the job does not reach the hub; ``None`` as long as it may."""
     if outage := hub_outage(context):
         return outage.message
     since = max(filter(None, (context.status.completion_time, context.seen.began_at)), default=context.now)
-    is_late = not context.platform.looks_after_finished and context.now >= after(since, LOCAL_TIME)
+    is_local_run = not context.platform.looks_after_finished
+    is_late = is_local_run and context.now >= after(since, LOCAL_TIME)
     return "the hub has not fetched them; see its log and the aggregator's" if is_late else None
 
 
@@ -124,7 +140,7 @@ def _publication(context: Context, federation: JobFederation) -> tuple[dict[str,
     model = resulting_model(context.job)
     report = context.seen.hub.report
     if model is None or not status.holds(ConditionType.COMPLETE):
-        # The job's message may have the errors of other sites.
+        # Sites get only the general description of the reason, since the job's message may quote other sites' errors.
         reason = Reason(status.reason or "") if status.reason in frozenset(Reason) else None
         action = _announce(context, JobState.FAILED, f"{reason}: {reason.description}" if reason else "")
         if _answer(context, action):
@@ -136,7 +152,7 @@ def _publication(context: Context, federation: JobFederation) -> tuple[dict[str,
         is_shared = not report.problem
         if federation.has_report != is_shared:
             return {"has_report": is_shared, "message": None if is_shared else no_report}, ()
-    pod = _aggregator(context)
+    pod = _ready_aggregator(context)
     sharing = [ShareReport(aggregator=pod)] if pod else []
     if federation.has_report is None:
         is_recent = context.now < after(status.completion_time or context.now, REPORT_TIME)
@@ -146,12 +162,10 @@ def _publication(context: Context, federation: JobFederation) -> tuple[dict[str,
         return {}, (action,)
     action = _announce(context, JobState.COMPLETE)
     view = _answer(context, action)
-    if (
-        view
-        and federation.has_report
-        and not {file.name for file in view.files} >= {JobFile.REPORT, JobFile.REPORT_JSON}
-    ):
-        return {}, (action, *sharing)  # the hub drops it when the lease ends
-    if view and _has(view, JobFile.MODEL, model.digest):
+    if view and federation.has_report:
+        files_at_hub = {file.name for file in view.files}
+        if not files_at_hub.issuperset({JobFile.REPORT, JobFile.REPORT_JSON}):
+            return {}, (action, *sharing)  # share the report again, since the hub drops it when the lease ends
+    if view and _has_file(view, JobFile.MODEL, model.digest):
         return {"is_published": True, "message": None if federation.has_report else no_report}, ()
     return {}, (action,)

@@ -2,6 +2,7 @@
 
 The hub is the pod that the federation's sites connect to. In each pass, the Kubernetes adapter observes that pod and
 asks it for its view of sites and jobs. It then writes `status_of`, and performs `next_step`.
+The members are the names of the sites in the spec, which the hub has to be told.
 """
 
 from dataclasses import dataclass
@@ -30,10 +31,11 @@ from fedjob_protocol._federation.admin_api import FederationView, JobView, Parti
 from fedjob_protocol._federation.jobs import JobState, Verdict
 
 CONTACT_STEP: Final = timedelta(minutes=10)
-"""Progress of a site's last contact that is worth a write of its own."""
+"""A site's time of last contact causes a write of the status only once it has advanced this far."""
 REPLACE_AFTER: Final = timedelta(seconds=5)
 """Time that an ended pod stays. A node that refuses pods would otherwise get them as fast as it can refuse."""
 SILENT_AFTER: Final = timedelta(seconds=30)
+"""Time after the grace period of a deleted pod from which its node counts as unreachable."""
 UNKNOWN: Final = "Unknown"
 
 
@@ -50,12 +52,14 @@ class HubObservation:
     """All that is known of a hub in one pass."""
 
     names: HubStatus
+    """The names of the hub's pod, Secret and claim, as ``status.hub`` has them."""
     refusal: Obstacle | None = None
     """Why the objects of the present spec cannot be made."""
     pod: PodView | None = None
     is_outdated: bool = False
     """True if the pod was made for another spec, image, key or owner."""
     view: FederationView | None = None
+    """The hub's answer about itself, its sites and its jobs."""
     call_error: str = ""
     """Why a ready pod gave no view."""
 
@@ -75,11 +79,12 @@ def next_step(federation: Federation, seen: HubObservation, now: datetime) -> Hu
     if seen.pod is None:
         return HubStep.CREATE_POD
     has_ended = seen.pod.phase is PodPhase.EXITED and now - seen.pod.since >= REPLACE_AFTER
-    is_replaced = has_ended or (seen.is_outdated and seen.pod.phase is not PodPhase.STOPPING)
-    return HubStep.DELETE_POD if is_replaced else None
+    must_be_updated = seen.is_outdated and seen.pod.phase is not PodPhase.STOPPING
+    return HubStep.DELETE_POD if has_ended or must_be_updated else None
 
 
 def _has_members(federation: Federation, view: FederationView) -> bool:
+    """Return whether the hub has exactly the sites of the spec. A spec without a list accepts any."""
     members = federation.spec.members
     return members is None or set(members) == {site.name for site in view.sites}
 
@@ -88,9 +93,11 @@ def status_of(federation: Federation, seen: HubObservation, now: datetime) -> Fe
     """Return the status. It equals the stored one while only the times of contact advance a little."""
     before = federation.status
     view = seen.view
-    facts = view or before.hub or seen.names
-    hub = seen.names.model_copy(update={"id": facts.id, "version": facts.version, "authority": facts.authority})
-    status = _of_view(view) if view else FederationStatus(sites=tuple(map(_unobserved, before.sites)))
+    hub = seen.names
+    if last_known := view or before.hub:  # while the hub does not answer, its identity stays as stored
+        identity = {"id": last_known.id, "version": last_known.version, "authority": last_known.authority}
+        hub = hub.model_copy(update=identity)
+    status = _status_from_view(view) if view else FederationStatus(sites=tuple(map(_with_unknown_state, before.sites)))
     status = status.model_copy(update={"hub": hub, "conditions": before.conditions})
     unready = _unready(federation, seen, now)
     status = with_conditions(status, seen.refusal, unready, generation=federation.metadata.generation, now=now)
@@ -102,13 +109,13 @@ def with_conditions(
 ) -> FederationStatus:
     """Return a status with the conditions Accepted and Ready."""
 
-    def condition(kind: str, obstacle: Obstacle | None, healthy: str) -> FederationCondition:
+    def condition(kind: str, obstacle: Obstacle | None, reason_if_true: str) -> FederationCondition:
         value = ConditionStatus.FALSE if obstacle else ConditionStatus.TRUE
         before = status.condition(kind)
         return FederationCondition(
             type=kind,
             status=value,
-            reason=obstacle.reason if obstacle else healthy,
+            reason=obstacle.reason if obstacle else reason_if_true,
             message=obstacle.message[:MAX_MESSAGE] if obstacle else "",
             observed_generation=generation,
             last_transition_time=before.last_transition_time if before and before.status is value else now,
@@ -116,17 +123,24 @@ def with_conditions(
 
     accepted = condition(ACCEPTED, refusal, Reason.ACCEPTED)
     ready = condition(READY, unready, HubReason.READY)
-    told = {"conditions": (accepted, ready), "reason": (accepted if refusal else ready).reason}
-    return status.model_copy(update={"observed_generation": generation, **told})
+    reason = accepted.reason if refusal else ready.reason
+    return status.model_copy(
+        update={"observed_generation": generation, "conditions": (accepted, ready), "reason": reason}
+    )
 
 
 def _unready(federation: Federation, seen: HubObservation, now: datetime) -> Obstacle | None:
+    """Return why the condition Ready does not hold; ``None`` if it does."""
     pod = seen.pod
     name = seen.names.pod
-    if seen.view and (seen.refusal or not seen.is_outdated):
+    # If the cluster refuses the objects of a new spec, an outdated hub that answers still counts as ready.
+    awaits_replacement = seen.is_outdated and not seen.refusal
+    if seen.view and not awaits_replacement:
         return None if _has_members(federation, seen.view) else Obstacle(HubReason.STARTING, "updating the members")
-    if seen.refusal or pod is None:
-        return seen.refusal or Obstacle(HubReason.STARTING, f"creating pod {name}")
+    if seen.refusal:
+        return seen.refusal
+    if pod is None:
+        return Obstacle(HubReason.STARTING, f"creating pod {name}")
     if pod.silent_since and now - pod.silent_since >= SILENT_AFTER:
         remedy = f"once that node is off, run: kubectl delete pod {name} -n {federation.metadata.namespace} --force"
         return Obstacle(Reason.NODE_UNREACHABLE, f"the node of pod {name} does not confirm its end; {remedy}")
@@ -139,16 +153,16 @@ def _unready(federation: Federation, seen: HubObservation, now: datetime) -> Obs
     return Obstacle(HubReason.STARTING, f"waiting for pod {name}")
 
 
-def _of_view(view: FederationView) -> FederationStatus:
+def _status_from_view(view: FederationView) -> FederationStatus:
     active = [job for job in view.jobs if job.state is JobState.ACTIVE]
     connected = sum(site.state is SiteState.CONNECTED for site in view.sites)
     running = sum(job.is_admitted for job in active)
     summary = FederationSummary(sites=f"{connected}/{len(view.sites)}", running=running, waiting=len(active) - running)
-    jobs = tuple(map(_job, active[:MAX_LISTED_JOBS]))
-    return FederationStatus(sites=tuple(map(_site, view.sites)), jobs=jobs, summary=summary)
+    jobs = tuple(map(_job_status, active[:MAX_LISTED_JOBS]))
+    return FederationStatus(sites=tuple(map(_site_status, view.sites)), jobs=jobs, summary=summary)
 
 
-def _site(site: SiteView) -> SiteStatus:
+def _site_status(site: SiteView) -> SiteStatus:
     contact = site.last_contact.astimezone(UTC).replace(microsecond=0) if site.last_contact else None
     return SiteStatus(
         name=site.name,
@@ -159,11 +173,11 @@ def _site(site: SiteView) -> SiteStatus:
     )
 
 
-def _unobserved(site: SiteStatus) -> SiteStatus:
+def _with_unknown_state(site: SiteStatus) -> SiteStatus:
     return site.model_copy(update={"state": UNKNOWN})
 
 
-def _job(job: JobView) -> ActiveJob:
+def _job_status(job: JobView) -> ActiveJob:
     awaited = [f"{site.name} ({why})" for site in job.sites if (why := _why_awaited(site))]
     return ActiveJob(name=job.name, admitted=job.is_admitted, waiting_for=shortened(awaited, 10) or None)
 
@@ -177,12 +191,14 @@ def _why_awaited(site: Participation) -> str | None:
 
 
 def _differs_little(new: FederationStatus, old: FederationStatus) -> bool:
-    if len(new.sites) != len(old.sites) or new.model_copy(update={"sites": old.sites}) != old:
+    """Return whether two statuses differ at most in times of contact, and by less than `CONTACT_STEP`."""
+    differs_beyond_sites = new.model_copy(update={"sites": old.sites}) != old
+    if differs_beyond_sites or len(new.sites) != len(old.sites):
         return False
-    return all(map(_is_nearly, new.sites, old.sites))
+    return all(map(_is_nearly_equal, new.sites, old.sites))
 
 
-def _is_nearly(new: SiteStatus, old: SiteStatus) -> bool:
+def _is_nearly_equal(new: SiteStatus, old: SiteStatus) -> bool:
     if new.last_contact and old.last_contact and abs(new.last_contact - old.last_contact) < CONTACT_STEP:
         new = new.model_copy(update={"last_contact": old.last_contact})
     return new == old

@@ -36,10 +36,11 @@ def await_sites(context: Context) -> Step | None:
     if federation.waiting_since and until is not None and context.now >= until:
         status = _after_wait(context, federation)
         return Step(status=progressing(context, status, Reason.PROVISIONING, "the sites are back"))
-    usual = after(_since(context, federation), context.spec.join_wait_seconds)
-    if status.phase is Phase.STARTING and context.now < usual:
-        return Step(status=status, wake_at=until).waking(usual)
-    cause = hub_outage(context) or Cause(reason=Reason.WAITING_FOR_CLIENTS, message=_missing(context))
+    # A job that is starting again reports no missing sites during the time that members usually need.
+    expected_by = after(_open_since(context, federation), context.spec.join_wait_seconds)
+    if status.phase is Phase.STARTING and context.now < expected_by:
+        return Step(status=status, wake_at=until).waking(expected_by)
+    cause = hub_outage(context) or Cause(reason=Reason.WAITING_FOR_CLIENTS, message=_waiting_message(context))
     return Step(status=progressing(context, status, cause.reason, cause.message, holds=False), wake_at=until)
 
 
@@ -51,22 +52,23 @@ def _lacks_sites(context: Context) -> bool:
         return False
     present = set(site_indices(context.job).values()).intersection(context.pods.wanted) - context.pods.disconnected
     view = context.view(current.number) if current else None
-    if view and view.record:
+    if view and view.record:  # the round is committed, so sites are needed only to evaluate it
         is_pending = view.record.expects_evaluation and view.state is not RoundState.EVALUATED
         if not is_pending or EvaluationMode.CLIENTS not in evaluation_modes(spec):
             return False
     elif view and view.state is not RoundState.ABANDONED and not is_secure(spec):
+        # A site that has sent its update may leave. With secure aggregation, it still has to help unmask the sum.
         present |= context.pods.disconnected.intersection(view.reported)
     return len(present) < min_sites(spec)
 
 
-def _since(context: Context, federation: JobFederation) -> datetime:
-    """Return since when members can register."""
+def _open_since(context: Context, federation: JobFederation) -> datetime:
+    """Return since when members can register: the hub has admitted the job, and the aggregator is ready."""
     return max(federation.admitted_at or context.leader.since, context.leader.since)
 
 
 def _waits_until(context: Context, federation: JobFederation) -> datetime | None:
-    """Return the end of the wait. Once enough sites are back, the others have as long as at the start."""
+    """Return the end of the wait; ``None`` for no limit. Once enough are back, others have ``joinWaitSeconds``."""
     spec = context.spec
     pods = context.pods
     view = active_view(context)
@@ -74,41 +76,46 @@ def _waits_until(context: Context, federation: JobFederation) -> datetime | None
     ready = pods.ready.intersection(indices.values())
     if len(ready) < min_sites(spec):
         may_fail = spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL
-        return after(_since(context, federation), spec.startup_deadline_seconds) if may_fail else None
+        return after(_open_since(context, federation), spec.startup_deadline_seconds) if may_fail else None
     expected = [indices.get(site.name) for site in view.sites if site.is_admitted] if view else indices.values()
     if ready >= set(pods.wanted).intersection(expected):
         return context.now
-    return after(
-        max(_since(context, federation), *(pods.clients[index].since for index in ready)), spec.join_wait_seconds
-    )
+    last_arrival = max(_open_since(context, federation), *(pods.clients[index].since for index in ready))
+    return after(last_arrival, spec.join_wait_seconds)
 
 
-def _missing(context: Context) -> str:
+def _waiting_message(context: Context) -> str:
     view = active_view(context)
     indices = site_indices(context.job)
     ready = context.pods.ready
     absent = [site for site in view.sites if indices.get(site.name) not in ready] if view else []
     counted = f"{len(ready.intersection(indices.values()))} of {len(indices)} sites are ready"
-    return f"{counted}; {lacks(absent) or missing_clients(context)}"
+    hub_reasons = lacks(absent)  # such as a missing approval
+    return f"{counted}; {hub_reasons or missing_clients(context)}"
 
 
 def _after_wait(context: Context, federation: JobFederation) -> FederatedJobStatus:
+    """Return the status at the end of a wait, whose length extends the job's active deadline."""
     status = context.status
     current = context.status.current_round
-    seconds = max(ceil((context.now - (federation.waiting_since or context.now)).total_seconds()), 0)
+    waited = context.now - (federation.waiting_since or context.now)
+    seconds = max(ceil(waited.total_seconds()), 0)
     update = {
         "suspended_seconds": min(status.suspended_seconds + seconds, MAX_SAFE_INTEGER),
+        # Without the aggregator's boot id, the round gets a new attempt, as after a restart.
         "current_round": current.model_copy(update={"boot_id": None}) if current else None,
     }
     return with_federation(status.model_copy(update=update), waiting_since=None, continued_at=context.now)
 
 
 def without_sites(context: Context) -> Context:
-    """Return the context of a job that is suspended: it needs another admission, and counts the time itself."""
+    """Return the context of a job that is being suspended, and then has to be admitted again.
+
+    A wait for sites ends here, so that the time of the suspension does not count twice.
+    """
     federation = context.status.federation
     if federation is None:
         return context
-    status = with_federation(
-        _after_wait(context, federation) if federation.waiting_since else context.status, admitted_at=None
-    )
+    status = _after_wait(context, federation) if federation.waiting_since else context.status
+    status = with_federation(status, admitted_at=None)
     return replace(context, job=context.job.model_copy(update={"status": status}))

@@ -5,6 +5,9 @@ within the job's deadlines.
 
 The layout gives each group its range of client indices. The decision calls `accept` until the status has one. It calls
 `status_error`, `spec_drift` and `contradiction` in each pass, since users can edit the resource and replace volumes.
+
+``platform.has_containers`` is true on a cluster, and false in a local run. A job in a federation gets the names of its
+sites from the hub, the program that they connect to.
 """
 
 from dataclasses import replace
@@ -67,7 +70,8 @@ def accept(context: Context) -> Step:
         status = status.model_copy(update={"federation": None, "startup": None})
         context = replace(context, job=context.job.model_copy(update={"status": status}))
     step = _try_to_accept(context)
-    if step.status.layout or is_finished(step.status):
+    is_accepted = bool(step.status.layout)
+    if is_accepted or is_finished(step.status):
         return step
     return _watch_deadline(context, step)
 
@@ -77,25 +81,26 @@ def _watch_deadline(context: Context, step: Step) -> Step:
     refusal = step.status.condition(ConditionType.ACCEPTED)
     if refusal is None or step.status.holds(ConditionType.ACCEPTED) or context.spec.suspend:
         return step
-    is_at_fault = refusal.reason in _MANIFEST_FAULTS
-    seconds = _pending_seconds(context.spec, is_at_fault=is_at_fault)
+    is_manifest_invalid = refusal.reason in _MANIFEST_FAULTS
+    seconds = _pending_seconds(context.spec, is_manifest_invalid=is_manifest_invalid)
     if seconds is None:
         return step
     startup = step.status.startup
-    if startup is None or refusal.reason != context.status.reason:
+    if startup is None or refusal.reason != context.status.reason:  # the time counts anew for each reason
         startup = Startup(attempt=1, began_at=context.now)
     deadline = after(startup.began_at, seconds)
     if context.now < deadline:
         return replace(step, status=step.status.model_copy(update={"startup": startup})).waking(deadline)
-    reason = Reason(refusal.reason) if is_at_fault else Reason.ACTIVE_DEADLINE_EXCEEDED
+    reason = Reason(refusal.reason) if is_manifest_invalid else Reason.ACTIVE_DEADLINE_EXCEEDED
     return failed(context, step.status, reason, f"not accepted within {seconds} s: {refusal.message}")
 
 
-def _pending_seconds(spec: FederatedJobSpec, *, is_at_fault: bool) -> int | None:
+def _pending_seconds(spec: FederatedJobSpec, *, is_manifest_invalid: bool) -> int | None:
     """Return how long a job may stay pending. By default, it waits for a federation or a volume without a limit."""
-    if not is_at_fault:
+    if not is_manifest_invalid:
         return spec.active_deadline_seconds
-    return min(filter(None, (spec.startup_deadline_seconds, spec.active_deadline_seconds)))
+    limits = (spec.startup_deadline_seconds, spec.active_deadline_seconds)
+    return min(limit for limit in limits if limit)
 
 
 def _try_to_accept(context: Context) -> Step:
@@ -115,7 +120,9 @@ def _try_to_accept(context: Context) -> Step:
     status = without_pods(context, accepted(context), Reason.STARTING, "no pod has been created yet")
     if context.spec.suspend:
         return Step(status=suspending(context, status))
-    return hold(context, status) if needs_hub(context.job) else begin_startup(context, status)
+    if needs_hub(context.job):
+        return hold(context, status)  # without pods, until the sites have approved
+    return begin_startup(context, status)
 
 
 def _list_sites(context: Context) -> Step:
@@ -123,11 +130,12 @@ def _list_sites(context: Context) -> Step:
     if context.seen.is_stopped:
         return failed(context, context.status, Reason.STOPPED, "stopped by a request")
     outcome = listed_sites(context)
-    if outcome is None:
+    if outcome is None:  # the hub has not answered yet
         return Step(status=context.status, actions=(ListSites(),))
     if not isinstance(outcome, Cause):
         return Step(status=outcome)
-    if outcome.reason is Reason.HUB_UNREACHABLE or context.platform.has_containers:
+    may_wait = outcome.reason is Reason.HUB_UNREACHABLE or context.platform.has_containers
+    if may_wait:
         return Step(status=judged(context, outcome.reason, outcome.message), actions=(ListSites(),))
     return failed(context, context.status, outcome.reason, outcome.message)
 
@@ -135,7 +143,8 @@ def _list_sites(context: Context) -> Step:
 def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     """Return the job with the layout, images and claims that it has once it is accepted."""
     status = job.status
-    if status.layout and (status.images or not platform.images):
+    lacks_images = platform.images is not None and status.images is None
+    if status.layout and not lacks_images:
         return job
     images = platform.images
     torch = platform.jobs.client_torch
@@ -143,7 +152,7 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     if images and torch and needs_torch:
         images = images.model_copy(update={"client_torch": torch.image})
     update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
-    if images and not status.images and keeps_sealed_updates(job.spec):
+    if lacks_images and keeps_sealed_updates(job.spec):  # clients get claims for their updates in secure aggregation
         update["keeps_sealed_updates"] = True
     return job.model_copy(update={"status": status.model_copy(update=update)})
 
@@ -162,7 +171,7 @@ def check_pods(context: Context) -> Step | None:
     if check is None or check.generation != generation:
         if failure := context.seen.failures.get(action.key):
             status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
-    elif check.record and status.volume is None:
+    elif check.record and status.volume is None:  # the check has taken over the volume of an earlier job
         status = accepted(context).model_copy(update={"startup": None})  # the time in Pending does not count
         return Step(status=with_record(status, check.record))
     elif check.problem is None:
@@ -193,10 +202,12 @@ def spec_drift(context: Context) -> str | None:
     """
     job = context.job
     condition = context.status.condition(ConditionType.ACCEPTED)
-    generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
-    problems = [*_dropped(context), *layout_problems(job)]  # an annotation changes no generation
-    problems += changed_sites(job)
-    if generation != job.metadata.generation:
+    accepted_generation = None
+    if condition and job.status.holds(ConditionType.ACCEPTED):
+        accepted_generation = condition.observed_generation
+    # These are checked in every pass: they also depend on annotations and status, which change no generation.
+    problems = [*_dropped_privacy(context), *layout_problems(job), *changed_sites(job)]
+    if accepted_generation != job.metadata.generation:
         problems = _spec_problems(context) or problems
     return shortened(problems, _MAX_PROBLEMS, "; ") or None
 
@@ -212,7 +223,8 @@ def status_error(status: FederatedJobStatus) -> str | None:
         return f"status.clients.replaced has more than {MAX_ORDINAL} pods of one client"
     current = status.current_round
     counts = [status.term, status.failed_attempts]
-    counts += [current.attempt, current.resample, current.repeats] if current else []
+    if current:
+        counts += [current.attempt, current.resample, current.repeats]
     if max(counts) > MAX_COUNT:
         return f"status has an impossible number of terms or attempts: {max(counts)}"
     if current is None or not status.layout:
@@ -228,16 +240,17 @@ def status_error(status: FederatedJobStatus) -> str | None:
 
 def _spec_problems(context: Context) -> list[Problem]:
     spec = context.spec
-    if problems := [*_dropped(context), *spec_problems(spec)]:
+    if problems := [*_dropped_privacy(context), *spec_problems(spec)]:
         return problems
     if context.platform.has_containers:
         return unsupported_on_cluster(spec)
-    if needs_hub(context.job):  # `fedjob run` has checked the others before the sites were known
+    if needs_hub(context.job):  # `fedjob run` has checked the other rules, but these need the list of sites
         problems = [*table_problems(spec), *unapprovable(spec, on_cluster=False)]
     return [*problems, *training_problems(spec), *privacy_problems(spec)]
 
 
-def _dropped(context: Context) -> list[Problem]:
+def _dropped_privacy(context: Context) -> list[Problem]:
+    """Return problems if settings of privacy in the applied manifest are missing from the stored spec."""
     return dropped_privacy(context.job) if context.platform.has_containers else []
 
 
@@ -272,24 +285,26 @@ def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str
     if state.job_uid not in (None, uid):
         message = f"the aggregator's folder belongs to job {state.job_uid}, not to {uid}; use an empty folder"
         return Reason.FOREIGN_VOLUME, message
-    known = status.rounds.committed
+    status_round = status.rounds.committed
     current = status.current_round
-    number, digest = context.committed()
+    folder_round, digest = context.committed()
     expected = status.model.digest if status.model else None
-    if number == known and digest != expected:
-        message = f"round {number} has {digest} in the aggregator's folder, but {expected} in the status"
+    if folder_round == status_round and digest != expected:
+        message = f"round {folder_round} has {digest} in the aggregator's folder, but {expected} in the status"
         return Reason.CHECKPOINT_LOST, message
-    if number < 0 <= known:
-        message = f"the aggregator's folder is empty, but the status has round {known}"
+    if folder_round < 0 <= status_round:
+        message = f"the aggregator's folder is empty, but the status has round {status_round}"
         return Reason.CHECKPOINT_LOST, f"{message}; restore the folder of this job, or start a new job"
-    if not known <= number <= (current.number if current else known):
+    # The aggregator commits the current round before the status learns of it.
+    highest_possible = current.number if current else status_round
+    if not status_round <= folder_round <= highest_possible:
         return Reason.CHECKPOINT_LOST, (
-            f"the last round is {number} in the aggregator's folder, but {known} in the status; "
+            f"the last round is {folder_round} in the aggregator's folder, but {status_round} in the status; "
             "restore the folder of this job, or start a new job"
         )
-    if current and current.number != known + 1:
+    if current and current.number != status_round + 1:
         return Reason.INVALID_SPEC, (
             f"the status is inconsistent: round {current.number} is in progress, but the last committed round is "
-            f"{known}"
+            f"{status_round}"
         )
     return None

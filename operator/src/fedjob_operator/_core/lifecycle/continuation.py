@@ -1,7 +1,8 @@
 """Continue on the volume of an earlier job.
 
-The status is built again by adopting each round of the log, as the earlier job did. So best model, patience and
-divergence are those of an undisturbed job. Clients get pods only after that.
+The status is built again by adopting each round of the log: its record is applied as if it had just been committed. So
+best model, patience and divergence are those of an undisturbed job. Clients get pods only after that. A recovery is the
+one round that began from the best model, because the training had diverged.
 
 The decision calls `replay` in each pass until the log is read. The job shows its programs the unique id of the first
 job on the volume, so neither the volume nor the personal layers of members need a rewrite.
@@ -51,49 +52,53 @@ def replay(context: Context, volume: KeptVolume) -> Step:
     if len(pods) < context.spec.aggregator.replicas:
         return Step(status=status)
     pod = max(pods, key=lambda replica: (_progress(seen.replicas[replica.incarnation].state), -replica.index))
-    last, _, _ = _progress(seen.replicas[pod.incarnation].state)
-    if last < 0:
+    last_round, _term, _closed = _progress(seen.replicas[pod.incarnation].state)
+    if last_round < 0:
         message = f"claim {volume.claims[0]} has no round; restore its content, and create the job again"
         return failed(context, status, Reason.CHECKPOINT_LOST, message)
-    if last > context.spec.rounds:
-        return _waiting(context, f"the volume has {last} rounds, but spec.rounds is {context.spec.rounds}; raise it")
+    if last_round > context.spec.rounds:
+        message = f"the volume has {last_round} rounds, but spec.rounds is {context.spec.rounds}; raise it"
+        return _waiting(context, message)
     action = ReadRounds(pod=pod, since=status.rounds.committed + 1)
     if (page := seen.round_log.get(action.key)) is None:
         failure = seen.failures.get(action.key)
         step = _waiting(context, f"cannot read the round log: {failure.message}") if failure else Step(status=status)
         return step.acting(action)
-    records = [record for record in page.rounds if record.round <= last]  # a standby's log may be ahead of its model
+    # A standby's log may be ahead of its model.
+    records = [record for record in page.rounds if record.round <= last_round]
     for record in records:
         status = _replayed(context, status, volume, record)
-    if page.more and records and status.rounds.committed < last:
+    if page.more and records and status.rounds.committed < last_round:
         return Step(status=status)
-    status = status.model_copy(update={"volume": volume.model_copy(update={"round": last})})
+    status = status.model_copy(update={"volume": volume.model_copy(update={"round": last_round})})
     if ended := _ended(context, status, records[-1] if records else None):
-        return Step(
-            status=ended.model_copy(
-                update={"start_time": context.now, "startup": None, "aggregator": aggregator_status(context.job, pod)}
-            )
-        )
-    following = status.rounds.committed + 1
-    status = _with_recovery(status, volume, following, has_begun=following <= last)
-    if following <= last:  # committed, but not evaluated
-        current = CurrentRound(number=following, selected=draw(context, round_number=following, resample=0))
+        aggregator = aggregator_status(context.job, pod)
+        update = {"start_time": context.now, "startup": None, "aggregator": aggregator}
+        return Step(status=ended.model_copy(update=update))
+    next_round = status.rounds.committed + 1
+    # The log lacks a round that was committed, but not evaluated. It becomes the current round again.
+    awaits_evaluation = next_round <= last_round
+    status = _with_recovery(status, volume, next_round, has_begun=awaits_evaluation)
+    if awaits_evaluation:
+        current = CurrentRound(number=next_round, selected=draw(context, round_number=next_round, resample=0))
         status = status.model_copy(update={"current_round": current})
-    return Step(status=progressing(context, status, Reason.STARTING, f"continuing after round {last}", holds=False))
+    message = f"continuing after round {last_round}"
+    return Step(status=progressing(context, status, Reason.STARTING, message, holds=False))
 
 
 def begin_continuation(context: Context, may_start: bool, at: datetime | None) -> Step:  # noqa: FBT001 - a result
-    """Start the job once its clients are there, as a new one would."""
+    """Start the job if enough clients are there (``may_start``); otherwise decide again ``at`` that time."""
     if not may_start and not has_on_demand_pods(context.spec):
         return Step(status=context.status, wake_at=at)
     return Step(status=context.status.model_copy(update={"start_time": context.now, "startup": None}))
 
 
 def _progress(state: AggregatorState) -> tuple[int, int, int]:
-    """Return the key that orders aggregators: the newest round, its term, and the last closed record."""
+    """Return the key that orders aggregators: the newest round, its election term, and the last complete record."""
     if state.replica and state.replica.newest:
         return state.replica.newest.round, state.replica.newest.term, state.replica.closed
-    return state.committed.round if state.committed else -1, 0, 0
+    newest_round = state.committed.round if state.committed else -1
+    return newest_round, 0, 0
 
 
 def _waiting(context: Context, message: str) -> Step:
@@ -105,7 +110,7 @@ def _replayed(
 ) -> FederatedJobStatus:
     if record.survey:
         status = status.model_copy(update={"survey": recorded_survey(record.survey)})
-    if record.base:
+    if record.base:  # it began from another model than the one before it, so it was a recovery
         status = recovered(status, number=record.round, newest=True) or status
     status = _with_recovery(status, volume, record.round, has_begun=True)
     return adopted(replace(context, job=context.job.model_copy(update={"status": status})), record)
@@ -114,7 +119,11 @@ def _replayed(
 def _with_recovery(
     status: FederatedJobStatus, volume: KeptVolume, number: int, *, has_begun: bool
 ) -> FederatedJobStatus:
-    """Repeat a recovery in this round. The claim tells of it, unless it was saved earlier than its content."""
+    """Return the status with a recovery in this round, if the earlier job had one there.
+
+    The claim's annotation records it. But a backup of that may be older than the volume's content, so a round that
+    began after a divergence counts too.
+    """
     is_recorded = volume.recovery is not None and volume.recovery.round == number
     is_implied = has_begun and diverges(status)
     if is_recorded or is_implied:
@@ -124,8 +133,10 @@ def _with_recovery(
 
 def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | None) -> FederatedJobStatus | None:
     """Return the final status if there is nothing to train."""
-    if last and is_finished(judged := concluded(context, status, last)):
-        return judged
+    if last:
+        conclusion = concluded(context, status, last)  # an algorithm may end its job itself, as at convergence
+        if is_finished(conclusion):
+            return conclusion
     if done := completion(context.spec, status):
         if loss := last_non_finite_loss(status):
             message = f"{loss} is not finite in the last round"

@@ -2,7 +2,9 @@
 
 The decision asks `unrecoverable` in each pass, before it advances the rounds. A client is lost, or given up, when its
 pods have failed more often than ``backoffLimit`` allows. A local run fails sooner than a job on a cluster, since a
-person waits for the command to end.
+person waits for the command to end; its platform has ``fails_at_once``.
+
+A member is a client that its site starts; it may refuse a job.
 """
 
 from datetime import datetime
@@ -32,6 +34,7 @@ def unrecoverable(context: Context) -> tuple[Reason, str] | None:
     if until is not None and context.now >= until:
         return Reason.ACTIVE_DEADLINE_EXCEEDED, f"the job ran longer than {active_limit(context)} s"
     for pod in pods.aggregators.values():
+        # NO_MODEL has the reasons for which an aggregator's volume is of no use to this job.
         if pod.exit and pod.exit.reason in NO_MODEL and pod.phase is not PodPhase.READY:
             return pod.exit.reason, pod.exit.message
     return _raised(context) or _too_many_unable(context) or _all_given_up(context)
@@ -45,10 +48,10 @@ def _too_many_unable(context: Context) -> tuple[Reason, str] | None:
     if context.status.start_time is None and has_external(context.job):
         members = {index for index in pods.wanted if client_group(context.job, index).external is not None}
         refusing = refusing_members(context)
-        if refusing.keys() == members:  # as long as one does not refuse, the owners of the others can react
+        if refusing.keys() == members:  # unless all refuse, the job waits for sites to change their policies
             causes += refusing.values()
-    left = len(pods.wanted) - len(causes)
-    if causes and left < min_clients(context.spec):
+    able_clients = len(pods.wanted) - len(causes)
+    if causes and able_clients < min_clients(context.spec):
         return causes[0].reason, f"{len(causes)} clients cannot take part; {missing_clients(context)}"
     return None
 
@@ -101,7 +104,7 @@ def cause_of_loss(context: Context) -> tuple[Reason, str]:
 
 
 def _raised(context: Context) -> tuple[Reason, str] | None:
-    """Return the first exception of a trainer or its data, if the job does not retry it. After round 1, all do."""
+    """Return the first exception of a trainer or its data, unless the job retries it. After round 1, it always does."""
     spec = context.spec
     if context.status.rounds.committed > 0:
         return None
@@ -114,7 +117,7 @@ def _raised(context: Context) -> tuple[Reason, str] | None:
 
 
 def _managed_clients(context: Context) -> dict[int, PodView]:
-    """Return the pod of each client that the job has started itself, unlike a member."""
+    """Return the pod of each client that the job has started itself. A member is known by its ``relay``."""
     return {index: pod for index, pod in sorted(context.pods.clients.items()) if pod.relay is None}
 
 
@@ -162,7 +165,8 @@ def too_few_left(context: Context) -> tuple[Reason, str] | None:
     """Return reason and message if too many clients are lost for any further round, and the job does not wait."""
     wanted = len(context.pods.wanted)
     lost = len(context.pods.lost)
-    if context.spec.round_policy.on_quorum_loss is not OnQuorumLoss.FAIL and not _has_no_client_left(context):
+    gives_up = context.spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL or _has_no_client_left(context)
+    if not gives_up:
         return None
     if wanted - lost >= min_clients(context.spec):
         return None

@@ -3,6 +3,9 @@
 Once a job is Complete or Failed, the decision calls `look_after` on a cluster, and `wind_up` in a local run. To release
 a pod is to delete it while the job and its volumes stay. A released aggregator is started again when someone asks for
 the model.
+
+A dismissal tells a client that the job is over, so that it exits by itself. Members, the clients that sites start, get
+one too. In a federation, the sites get the results through their hub, which fetches them from the aggregator.
 """
 
 from datetime import datetime, timedelta
@@ -62,23 +65,28 @@ def look_after(context: Context) -> Step:
     platform = context.platform
     finished_at = _finished_at(context)
     ttl = job.spec.ttl_seconds_after_finished
-    ttl = platform.jobs.ttl_seconds_after_finished if ttl is None else ttl
-    end = None if ttl is None else after(finished_at, ttl)
-    if end is not None and is_publishing(context):
-        end = max(end, after(finished_at, PUBLISH_TIME))
-    if end is not None and now >= end:
+    if ttl is None:
+        ttl = platform.jobs.ttl_seconds_after_finished
+    delete_at = None if ttl is None else after(finished_at, ttl)
+    if delete_at is not None and is_publishing(context):
+        delete_at = max(delete_at, after(finished_at, PUBLISH_TIME))
+    if delete_at is not None and now >= delete_at:
         return Step(status=job.status, actions=(DeleteJob(),))
-    until = _served_until(context)
-    is_served = until > now
+    served_until = _served_until(context)
+    is_served = served_until > now
     leader = take_inventory(job, seen)[PodRole.AGGREGATOR, leading_index(job)]
-    actions, due = serve_model(context, leader) if is_served else ((), None)
-    step = _serve(context, _observed(context, leader, is_served=is_served))
+    actions: tuple[Action, ...] = ()
+    replacement_due: datetime | None = None
+    if is_served:
+        actions, replacement_due = serve_model(context, leader)
+    step = _serve(context, _with_live_fields(context, leader, is_served=is_served))
     dismissals = _dismissals(context)
     dismissed = [action.pod.incarnation for action in dismissals]
     released = release_pods(context, keep_aggregators=is_served, dismissed=dismissed)
-    dismissed_at = after(finished_at, EXIT_TIME) if dismissals else None
+    exit_deadline = after(finished_at, EXIT_TIME) if dismissals else None
     pending = (action for action in dismissals if action.pod.incarnation not in seen.dismissed)
-    wake_at = earliest(dismissed_at, end, due, until if now < until < END_OF_TIME else None)
+    release_at = served_until if now < served_until < END_OF_TIME else None
+    wake_at = earliest(exit_deadline, delete_at, replacement_due, release_at)
     return step.acting(*released, *pending, *actions).waking(wake_at)
 
 
@@ -87,7 +95,9 @@ def _serve(context: Context, status: FederatedJobStatus) -> Step:
     written = context.status.serving
     seen = context.seen.model_servers
     replicas = context.spec.serve.replicas if status.holds(ConditionType.COMPLETE) else 0
-    is_gone = status.serving is None or (status.serving.replicas == 0 and seen is not None and seen.replicas == 0)
+    # The entry stays in the status, with 0 replicas, until the Deployment has been scaled down.
+    is_scaled_down = seen is not None and seen.replicas == 0
+    is_gone = status.serving is None or (status.serving.replicas == 0 and is_scaled_down)
     best = status.best or status.model
     serving = None
     if best is not None and (replicas > 0 or not is_gone):
@@ -107,14 +117,15 @@ def _served_until(context: Context) -> datetime:
     job = context.job
     seen = context.seen
     now = context.now
-    if not _has_record(job.status):
+    if not _has_results(job.status):
         return now
-    if hub_needs_aggregator(context) or (job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE)):
+    has_model_servers = job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE)
+    if hub_needs_aggregator(context) or has_model_servers:
         return END_OF_TIME
     is_due = job.spec.suspend or seen.others_lack_room or _was_released(job)
-    released = now if is_due else after(_finished_at(context), context.platform.jobs.release_after_seconds)
-    wanted = after(seen.model_wanted_at, WANTED) if seen.model_wanted_at else now
-    return max(released, wanted, _annotated_until(job, now) or now)
+    kept_until = now if is_due else after(_finished_at(context), context.platform.jobs.release_after_seconds)
+    wanted_until = after(seen.model_wanted_at, WANTED) if seen.model_wanted_at else now
+    return max(kept_until, wanted_until, _annotated_until(job, now) or now)
 
 
 def _was_released(job: FederatedJob) -> bool:
@@ -141,23 +152,23 @@ def _finished_at(context: Context) -> datetime:
     return status.completion_time or (condition.last_transition_time if condition else context.now)
 
 
-def _has_record(status: FederatedJobStatus) -> bool:
+def _has_results(status: FederatedJobStatus) -> bool:
     """Return whether the aggregator has models or a log of failures."""
     failure = status.condition(ConditionType.FAILED)
     is_lost = failure is not None and status.holds(ConditionType.FAILED) and failure.reason in NO_MODEL
     return status.start_time is not None and not is_lost
 
 
-def _observed(context: Context, leader: SlotState, *, is_served: bool) -> FederatedJobStatus:
+def _with_live_fields(context: Context, leader: SlotState, *, is_served: bool) -> FederatedJobStatus:
     """Return the status with the live fields of a finished job: GPUs, the aggregator, the observed generation."""
     job = context.job
     now = context.now
     pod = leader.pod
     # The name outlives the pod: with standbys, only the last leader is known to hold the model.
-    known = AggregatorStatus(leader=job.status.aggregator.leader) if job.status.aggregator else None
+    name_only = AggregatorStatus(leader=job.status.aggregator.leader) if job.status.aggregator else None
     update = {
         "gpus": count_gpus(context),
-        "aggregator": aggregator_status(job, pod) or known,
+        "aggregator": aggregator_status(job, pod) or name_only,
         "observed_generation": job.metadata.generation,
     }
     is_ready = is_served and pod is not None and pod.phase is PodPhase.READY
@@ -165,7 +176,7 @@ def _observed(context: Context, leader: SlotState, *, is_served: bool) -> Federa
     message = ""
     if not is_served:
         reason = Reason.AGGREGATOR_RELEASED
-        message = _released(job, now)
+        message = _release_message(job, now)
     elif not is_ready:
         problem = leader.problem(context.seen, now)
         reason = problem.reason or Reason.AGGREGATOR_STARTING
@@ -175,8 +186,8 @@ def _observed(context: Context, leader: SlotState, *, is_served: bool) -> Federa
     return describe(job, status)
 
 
-def _released(job: FederatedJob, now: datetime) -> str:
-    if not _has_record(job.status):
+def _release_message(job: FederatedJob, now: datetime) -> str:
+    if not _has_results(job.status):
         return "the job has neither a model nor a log to serve"
     command = "model pull" if job.status.model else "logs"
     message = f"released; `fedjob {command} {job.metadata.name} -n {job.metadata.namespace}` starts it again"
@@ -194,8 +205,8 @@ def _dismissals(context: Context) -> tuple[Dismiss, ...]:
     is_over = ended is None or context.now >= after(ended, EXIT_TIME)
     if view is None or is_over or not job.status.holds(ConditionType.FAILED):
         return ()
-    causes = {pod_index(job, failure.client) for failure in view.failed if failure.reason in RAISED}
-    clients = (pod for pod in context.seen.pods if pod.role is PodRole.CLIENT and pod.index in causes)
+    failed_pods = {pod_index(job, failure.client) for failure in view.failed if failure.reason in RAISED}
+    clients = (pod for pod in context.seen.pods if pod.role is PodRole.CLIENT and pod.index in failed_pods)
     ready = sorted((pod for pod in clients if pod.phase is PodPhase.READY and pod.url), key=lambda pod: pod.index)
     notice = _final_notice(job)
     return tuple(Dismiss(pod=pod, notice=notice) for pod in ready[: context.platform.kept_pods])
@@ -216,6 +227,7 @@ def notify_members(context: Context) -> tuple[Action, ...]:
     seen = context.seen
     aggregator = newest_aggregator(context.job, context.seen.pods)
     notice = _final_notice(context.job, aggregator.url if aggregator else None)
+    # A member is in `infos` once it has accepted the job.
     members = (pod for pod in uninformed(context.job, seen) if pod.incarnation in seen.infos)
     actions = (Dismiss(pod=pod, notice=notice) for pod in members)
     return tuple(action for action in actions if action.key not in seen.failures)
@@ -241,6 +253,7 @@ def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJ
     if not can_resume(job.spec):  # its message says what to change
         return status
     command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
-    hint = f"; `{command}` continues from round {point[1]} in a new job"
+    _checkpoint, round_number = point
+    hint = f"; `{command}` continues from round {round_number} in a new job"
     message = failure.message[: MAX_MESSAGE - len(hint)] + hint
     return set_condition(status, ConditionType.FAILED, Reason(failure.reason), message, now=context.now)

@@ -19,8 +19,9 @@ _MAX_FIELDS: Final = 5
 
 
 def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
-    """Return the next status with the spec that is in effect, from the write that accepts the job."""
-    if not context.platform.has_containers or not _is_spec_fixed(context, status):
+    """Return the next status with the spec that is in effect. The write that accepts the job is the first with it."""
+    is_on_cluster = context.platform.has_containers
+    if not is_on_cluster or not _is_spec_fixed(context, status):
         return status
     record = spec_record(context.spec)
     if record != status.accepted_spec:
@@ -29,12 +30,15 @@ def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJ
 
 
 def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
+    """Return whether the spec may be recorded. ``status`` is the next one, and ``context.status`` the stored one."""
     if status.accepted_spec or is_finished(status):
         return True
-    if context.status.layout:
+    was_accepted_without_record = bool(context.status.layout)
+    if was_accepted_without_record:
         # An older operator has accepted the job. If an edit has broken it since, undoing that must still work.
         return spec_drift(context) is None
-    return bool(status.layout or status.volume)
+    is_accepted_now = bool(status.layout)
+    return is_accepted_now or status.volume is not None  # taking over an earlier job's volume fixes the spec too
 
 
 def _with_edit_warning(status: FederatedJobStatus, paths: tuple[str, ...]) -> FederatedJobStatus:

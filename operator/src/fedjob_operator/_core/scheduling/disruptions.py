@@ -4,7 +4,9 @@ A disruption is the loss of a pod through its node or the cluster. It counts nei
 against a round. The pod is evidence that may vanish at any time, so it is replaced only once the status has its end.
 
 The decision ends each pass with `with_tallies`. A slot is a role and an index, such as client 3, and its tally counts
-the failures and disruptions of its successive pods.
+the failures and disruptions of its successive pods. The ordinal numbers these pods, and ``tally.ordinal`` is the first
+that is not counted yet. A pod is excused if it has exited through a disruption. A slot is blocked while a pod that no
+longer counts still uses its volume.
 """
 
 from collections.abc import Collection
@@ -40,7 +42,7 @@ _OWN_LIMITS: Final = frozenset({Reason.EVICTED, Reason.OOM_KILLED, Reason.TERMIN
 
 
 def awaiting_verdicts(seen: Observed, now: datetime) -> tuple[Observed, datetime | None]:
-    """Return the observations in which pods still stop until their cause is known, and when that wait ends."""
+    """Show pods as stopping, not exited, while the kubelet may still give its reason. Also return when a wait ends."""
     limits = {pod.incarnation: after(pod.since, VERDICT_PATIENCE) for pod in seen.pods if pod.awaits_verdict}
     limits = {incarnation: limit for incarnation, limit in limits.items() if now < limit}
     if not limits:
@@ -54,34 +56,37 @@ def awaiting_verdicts(seen: Observed, now: datetime) -> tuple[Observed, datetime
 
 def with_tallies(context: Context, step: Step) -> Step:
     """Return the step that also counts the pods that have ended, and leaves their slots alone until that is stored."""
-    has_fewer = _has_fewer_clients(context)
+    has_fewer_clients = _has_fewer_clients(context)
     tallies = dict[PodSlot, Tally]()
     stops = list[StoppedPod]()
-    held = set[PodSlot]()
+    held_slots = set[PodSlot]()
     for slot, state in context.pods.inventory.items():
         if state.is_external:
             continue
         tally, cause = _counted(context, state)
         is_counted = tally != state.tally
         if not is_counted:
-            tally = _updated(context, state, has_fewer=has_fewer)
+            tally = _updated(context, state, has_fewer_clients=has_fewer_clients)
         tallies[slot] = tally
-        # Two tallies must not each create a successor of their own.
-        if is_counted or (tally != state.tally and replace(state, tally=tally).successor != state.successor):
-            held.add(slot)
+        # If the new tally gives the next pod another name, acting before it is stored could create two pods.
+        changes_successor = tally != state.tally and replace(state, tally=tally).successor != state.successor
+        if is_counted or changes_successor:
+            held_slots.add(slot)
         if cause and state.pod and context.platform.has_containers:
-            stops.append(_stop(state.pod, cause))
+            stops.append(_stopped_pod(state.pod, cause))
     tallies = {slot: tally for slot, tally in tallies.items() if tally != NO_TALLY}
     if tallies == read_tallies(context.status):
         return step
-    update = {"pod_tallies": tally_entries(tallies), "stopped_pods": _latest(step.status, stops)}
-    actions = tuple(action for action in step.actions if not _replaces(action, held))
+    update = {"pod_tallies": tally_entries(tallies), "stopped_pods": _latest_stops(step.status, stops)}
+    actions = tuple(action for action in step.actions if not _replaces(action, held_slots))
     return replace(step, status=step.status.model_copy(update=update), actions=actions)
 
 
 def _replaces(action: Action, slots: Collection[PodSlot]) -> bool:
-    target = action.pod if isinstance(action, DeletePod) else action
-    return isinstance(target, CreatePod | PodView) and (target.role, target.index) in slots
+    """Return whether an action deletes or creates a pod of these slots."""
+    if isinstance(action, DeletePod):
+        return (action.pod.role, action.pod.index) in slots
+    return isinstance(action, CreatePod) and (action.role, action.index) in slots
 
 
 def _counted(context: Context, state: SlotState) -> tuple[Tally, Cause | None]:
@@ -90,47 +95,58 @@ def _counted(context: Context, state: SlotState) -> tuple[Tally, Cause | None]:
     tally = state.tally
     if pod is None or state.is_blocked or pod.ordinal < tally.ordinal:
         return tally, None
-    passed = replace(tally, ordinal=pod.ordinal + 1, failures=tally.failures_with(pod, state.first_ordinal))
-    passed = replace(passed, is_unused=state.is_first(pod.ordinal) and pod.was_refused)
+    including_pod = replace(
+        tally,
+        ordinal=pod.ordinal + 1,
+        failures=tally.failures_with(pod, state.first_ordinal),
+        is_unused=state.is_first(pod.ordinal) and pod.was_refused,
+    )
     if has_failed(pod):
+        # A plain failure needs no tally, since the ordinals count it. A kubelet's stop gets one, to be listed once.
         is_stopped = pod.exit is not None and pod.exit.reason in _OWN_LIMITS and context.platform.has_containers
-        return (passed, pod.exit) if is_stopped else (tally, None)
-    # A pod that is deleted leaves its name to its successor, unless it is still there by then.
-    if is_excused(pod) or pod.is_kept or is_unreachable(pod, context.now):
-        tally = passed
+        return (including_pod, pod.exit) if is_stopped else (tally, None)
+    # A deleted pod leaves its name to its successor. If the pod stays, that needs the next ordinal.
+    pod_stays = is_excused(pod) or pod.is_kept or is_unreachable(pod, context.now)
+    if pod_stays:
+        tally = including_pod
     cause = pod.exit if pod.phase in (PodPhase.EXITED, PodPhase.STOPPING) else None
     if cause is None or tally.disrupted_pod == _short_id(pod):
         return tally, None
     disruptions = min(tally.disruptions + 1, MAX_DISRUPTIONS)
-    # A pod that is refused has only the time of its creation, and a node's clock may be wrong.
+    # The time is ours: a pod that is refused has only that of its creation, and a node's clock may be wrong.
     return replace(tally, disruptions=disruptions, disrupted_at=context.now, disrupted_pod=_short_id(pod)), cause
 
 
 def _short_id(pod: PodView) -> str:
-    return pod.incarnation.partition("/")[0][-12:]
+    uid, _, _restarts = pod.incarnation.partition("/")
+    return uid[-12:]
 
 
-def _updated(context: Context, state: SlotState, *, has_fewer: bool) -> Tally:
+def _updated(context: Context, state: SlotState, *, has_fewer_clients: bool) -> Tally:
     """Return the tally of a slot whose newest pod needs no counting."""
     pod = None if state.is_blocked else state.pod
     tally = state.tally
-    if tally.disrupted_at is None and (_is_cut_off(pod) or (has_fewer and _has_vanished(context, state))):
-        tally = replace(tally, disrupted_at=context.now)
-    elif tally.disrupted_at is not None and _is_back(context, state, tally.disrupted_at):
+    if tally.disrupted_at is None:
+        has_vanished = has_fewer_clients and _has_vanished(context, state)
+        if _is_on_lost_node(pod) or has_vanished:
+            tally = replace(tally, disrupted_at=context.now)
+    elif _is_back(context, state, tally.disrupted_at):
         tally = Tally(ordinal=tally.ordinal, failures=tally.failures)
-    if pod is None:  # after a suspension, a turn or a deletion, the count begins anew
+    if pod is None:  # after a suspension or a deletion, also with clientPods PerRound, the count begins anew
         tally = replace(tally, failures=0) if tally.disrupted_at else NO_TALLY
-    if context.platform.has_containers and state.first_ordinal > tally.ordinal:  # the pods that tell this may go
+    if context.platform.has_containers and state.first_ordinal > tally.ordinal:
+        # Store the first ordinal that counts, since the old pods from which it follows may be deleted.
         tally = replace(tally, ordinal=state.first_ordinal, failures=0, is_unused=False)
     if pod is None:
         return tally
-    is_ready = pod.phase is PodPhase.READY and tally.failures_before(pod.ordinal, state.first_ordinal) > 0
-    if is_ready and _has_worked(context.status, state, after(pod.since, STABLE_AFTER)):
+    has_earlier_failures = tally.failures_before(pod.ordinal, state.first_ordinal) > 0
+    may_be_cleared = pod.phase is PodPhase.READY and has_earlier_failures
+    if may_be_cleared and _has_worked(context.status, state, after(pod.since, STABLE_AFTER)):
         return replace(tally, ordinal=pod.ordinal, failures=0)
     return tally
 
 
-def _is_cut_off(pod: PodView | None) -> bool:
+def _is_on_lost_node(pod: PodView | None) -> bool:
     return pod is not None and pod.waiting is not None and pod.waiting.reason is Reason.NODE_UNREACHABLE
 
 
@@ -146,8 +162,9 @@ def _has_vanished(context: Context, state: SlotState) -> bool:
     """Return whether a client's pod was deleted by others, perhaps while no operator was there to see the cause."""
     if state.role is not PodRole.CLIENT or state.slot not in context.pods.slots or state.is_lost:
         return False
-    if state.pod is None:  # unless the operator has asked for another pod
-        return all(entry.first_ordinal != state.successor.ordinal for entry in _replaced(context, state))
+    if state.pod is None:
+        is_requested = any(entry.first_ordinal == state.successor.ordinal for entry in _replaced(context, state))
+        return not is_requested  # the operator deletes a pod itself if it was asked to replace it
     if state.pod.phase is PodPhase.STOPPING:
         return not state.is_blocked and not state.pod.awaits_verdict
     current = context.status.current_round
@@ -170,17 +187,21 @@ def _is_back(context: Context, state: SlotState, disrupted_at: datetime) -> bool
 
 
 def _has_worked(status: FederatedJobStatus, state: SlotState, since: datetime) -> bool:
-    """Return whether the last round was committed after a time, with the part of a slot."""
+    """Return whether the last round was committed after a time, and the slot's program took part in it."""
     row = status.recent_rounds[-1] if status.recent_rounds else None
     if row is None or row.committed_at is None or row.committed_at < since:
         return False
-    if state.role is not PodRole.CLIENT:
-        return state.role is PodRole.AGGREGATOR or bool(row.metrics)
-    is_cut_short = row.reported > len(row.contributors) and not row.failed
-    return is_cut_short or not frozenset(row.contributors).isdisjoint(state.clients)
+    if state.role is PodRole.AGGREGATOR:
+        return True
+    if state.role is PodRole.EVALUATOR:
+        return bool(row.metrics)
+    is_list_truncated = row.reported > len(row.contributors)
+    if is_list_truncated and not row.failed:  # its clients may be among those that are not listed
+        return True
+    return not frozenset(row.contributors).isdisjoint(state.clients)
 
 
-def _stop(pod: PodView, cause: Cause) -> StoppedPod:
+def _stopped_pod(pod: PodView, cause: Cause) -> StoppedPod:
     return StoppedPod(
         role=pod.role.value,
         index=pod.index,
@@ -202,5 +223,6 @@ def stop_message(stop: StoppedPod) -> str:
     return f"pod {stop.role}-{stop.index}-{stop.ordinal}: {stop.message} ({stop_verdict(stop)})"
 
 
-def _latest(status: FederatedJobStatus, stops: list[StoppedPod]) -> tuple[StoppedPod, ...] | None:
-    return (*(status.stopped_pods or ()), *stops)[-MAX_STOPPED_PODS:] or None
+def _latest_stops(status: FederatedJobStatus, stops: list[StoppedPod]) -> tuple[StoppedPod, ...] | None:
+    all_stops = (*(status.stopped_pods or ()), *stops)
+    return all_stops[-MAX_STOPPED_PODS:] or None

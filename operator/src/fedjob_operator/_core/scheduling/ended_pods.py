@@ -5,7 +5,8 @@ keeps its GPUs. So its end and its log are written to the status, and then it is
 record as the failed pod; when they delete that pod, the record goes.
 
 Such a pod is said to linger. The decision begins each pass with `with_recorded`, and ends it with `record_ended`. The
-records are in the status, since that exists also without an aggregator.
+records are in the status, since that exists also without an aggregator. The ``uid`` of a record is the pod's
+incarnation: the identity of one run of its program.
 """
 
 from dataclasses import replace
@@ -44,7 +45,7 @@ def _view(record: EndedPod, pod: PodView | None) -> PodView:
         phase=PodPhase.EXITED,
         since=record.ended_at,
         exit=Cause(reason=_REASONS.get(record.reason, Reason.CRASHED), message=record.message),
-        lingers=pod is not None and not pod.is_kept,
+        lingers=pod is not None and not pod.is_kept,  # nothing runs in a pod that only a finalizer keeps
         gpus_held=pod.gpus_held if pod else 0,
     )
 
@@ -52,26 +53,30 @@ def _view(record: EndedPod, pod: PodView | None) -> PodView:
 def record_ended(context: Context, existing: tuple[PodView, ...], step: Step) -> Step:
     """Return the step that also records lingering pods, and deletes those of the `existing` ones that are recorded."""
     stored = {record.uid: record for record in context.status.ended_pods or ()}
-    new = [pod for pod in existing if pod.lingers and pod.incarnation not in stored]
-    if not stored and not new:
+    unrecorded = [pod for pod in existing if pod.lingers and pod.incarnation not in stored]
+    if not stored and not unrecorded:
         return step
-    kept = kept_pods(context)
-    unwanted = {action.pod.incarnation for action in step.actions if isinstance(action, DeletePod)}
-    dropped = unwanted - {pod.incarnation for pod in existing}
+    with_logs = kept_pods(context)  # the latest failed pods
+    to_delete = {action.pod.incarnation for action in step.actions if isinstance(action, DeletePod)}
+    # The decision takes a record for a pod. If it deletes one whose real pod is gone, the record is dropped instead.
+    dropped = to_delete - {pod.incarnation for pod in existing}
     records = [record for uid, record in stored.items() if uid not in dropped]
     actions: list[Action] = [
-        *(item for item in step.actions if not (isinstance(item, DeletePod) and item.pod.incarnation in stored)),
-        *(DeletePod(pod=pod) for pod in existing if pod.incarnation in stored and pod.phase is not PodPhase.STOPPING),
+        action for action in step.actions if not (isinstance(action, DeletePod) and action.pod.incarnation in stored)
     ]
-    for pod in (pod for pod in new if pod.incarnation not in unwanted):
-        log = _log(context, pod) if pod.incarnation in kept else ""
+    recorded_pods = [pod for pod in existing if pod.incarnation in stored]
+    actions += [DeletePod(pod=pod) for pod in recorded_pods if pod.phase is not PodPhase.STOPPING]
+    for pod in unrecorded:
+        if pod.incarnation in to_delete:
+            continue
+        log = _log(context, pod) if pod.incarnation in with_logs else ""
         if len(records) >= MAX_ENDED_PODS:
             actions.append(DeletePod(pod=pod))  # its GPUs matter more than its count
         elif log is None:
             actions.append(ReadLog(pod=pod))
         else:
             records.append(_record(pod, log))
-    ended = tuple(record if record.uid in kept else _shortened(record) for record in records)
+    ended = tuple(record if record.uid in with_logs else _shortened(record) for record in records)
     return replace(step, status=step.status.model_copy(update={"ended_pods": ended or None}), actions=tuple(actions))
 
 

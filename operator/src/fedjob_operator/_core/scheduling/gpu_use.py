@@ -24,16 +24,20 @@ def device_rechecks(context: Context) -> list[FetchInfo]:
     """Ask clients with GPUs again once they have trained: before that, they only expect to use them."""
     seen = context.seen
     pods = context.pods
-    row = next(reversed(context.status.recent_rounds), None)
+    last_round = next(reversed(context.status.recent_rounds), None)
     local = _local_requests(context)
-    if (context.status.gpus is None and not local) or row is None or row.number == 0 or row.committed_at is None:
+    requests_gpus = context.status.gpus is not None or bool(local)
+    if not requests_gpus or last_round is None or last_round.number == 0 or last_round.committed_at is None:
         return []
-    trained = (pods.clients[index] for index in row.contributors if index in pods.ready)
-    unchecked = (pod for pod in trained if pod.since <= row.committed_at and pod.incarnation not in seen.rechecked)
+    trained = (pods.clients[index] for index in last_round.contributors if index in pods.ready)
+    unchecked = (
+        pod for pod in trained if pod.since <= last_round.committed_at and pod.incarnation not in seen.rechecked
+    )
     with_gpus = (pod for pod in unchecked if pod.gpus_held or (pod.role, pod.index) in local)
     calls = []
     for pod in with_gpus:
         info = seen.infos[pod.incarnation]
+        # A client with a table can train only after the survey, so its first report may not have the final device.
         if info.has_table or info.backend == "gpu":
             calls.append(FetchInfo(pod=pod, is_recheck=True))
     return calls
@@ -51,13 +55,17 @@ def with_gpu_use(context: Context, status: FederatedJobStatus) -> FederatedJobSt
     answers = {(pod.role, pod.index): infos[pod.incarnation] for pod in ready if pod.incarnation in infos}
     if message := _complaint(answers, counts_cpu=is_cluster):
         return set_condition(status, kind, Reason.GPU_UNUSED, message, holds=False, now=context.now)
-    # The pod that used the CPU may be among those that have not answered. On-demand pods never all exist.
+    # The pod that used the CPU may be among those that have not answered, so wait for all. With clientPods PerRound,
+    # they never all exist. There, any answer will do, unless the condition was set since the job last had no pods.
     before = status.condition(kind)
     released = status.released_at
     is_outdated = before is None or (released is not None and before.last_transition_time < released)
-    if len(answers) < len(requests) and not (answers and is_outdated and has_on_demand_pods(context.spec)):
+    have_all_answered = len(answers) >= len(requests)
+    are_some_enough = bool(answers) and is_outdated and has_on_demand_pods(context.spec)
+    if not have_all_answered and not are_some_enough:
         return status
-    if any(info.backend == "cpu" for info in answers.values()):  # it is not known, or this machine has no GPU
+    # Without a complaint, "cpu" means that the device is not known, or that this machine has no GPU.
+    if any(info.backend == "cpu" for info in answers.values()):
         return _without_condition(status)
     return set_condition(status, kind, Reason.GPUS_USED, now=context.now)
 
@@ -71,6 +79,7 @@ def _local_requests(context: Context) -> dict[PodSlot, int]:
 
 
 def _complaint(answers: Mapping[PodSlot, ClientInfo], *, counts_cpu: bool) -> str | None:
+    """Return the message that names the pods with unused GPUs, grouped by cause; ``None`` if there are none."""
     on_cpu = dict[str, list[str]]()
     idle = dict[str, list[str]]()
     for (role, index), info in sorted(answers.items()):

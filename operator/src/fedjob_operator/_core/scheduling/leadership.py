@@ -6,6 +6,9 @@ commit, and the answers of a majority include every round that a majority holds.
 
 The term is a number that rises with each election. The other aggregators are standbys, which copy the leader's commits.
 The decision calls `lead` in each pass, before it drives the round.
+
+An aggregator that is bound to a term refuses the leaders of earlier ones. A boot id identifies one run of an
+aggregator; ``status.aggregator.bootId`` is that of the elected one, and unset during an election.
 """
 
 from collections.abc import Sequence
@@ -56,9 +59,11 @@ class _Replica:
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Order by progress; among equals the lowest index wins."""
+        """Order by newest round, then by the term of that round; among equals the lowest index wins."""
         newest = self.view.newest
-        return (-1, 0, -self.pod.index) if newest is None else (newest.round, newest.term, -self.pod.index)
+        if newest is None:
+            return -1, 0, -self.pod.index
+        return newest.round, newest.term, -self.pod.index
 
 
 def replica_name(index: int) -> str:
@@ -87,12 +92,14 @@ def lead(context: Context) -> Step | None:
         # Another operator claimed a later term, or the status is older than a volume.
         return Step(status=status.model_copy(update={"term": max(highest, 0) + 1}))
     known = status.aggregator
-    if known is None or (known.boot_id is not None and _is_lost(context, known, replicas)):
+    is_leader_lost = known is not None and known.boot_id is not None and _is_lost(context, known, replicas)
+    if known is None or is_leader_lost:
         no_leader = (known or AggregatorStatus()).model_copy(update={"leader": None, "uid": None, "boot_id": None})
         return Step(status=status.model_copy(update={"term": status.term + 1, "aggregator": no_leader}))
     if known.boot_id is None:
         return _elect(context, known, replicas)
-    return None if context.state is not None else Step(status=status, actions=appointments(context))
+    is_leading = context.state is not None  # the elected aggregator has confirmed its appointment
+    return None if is_leading else Step(status=status, actions=appointments(context))
 
 
 def appointments(context: Context) -> tuple[Action, ...]:
@@ -102,11 +109,12 @@ def appointments(context: Context) -> tuple[Action, ...]:
         return ()
     leadership = _leadership(context, known)
     silent = {item.name for item in _seen_standbys(context) if item.silent_seconds >= SILENT_SECONDS}
-    return tuple(
-        Appoint(pod=replica.pod, leadership=leadership)
-        for replica in _replicas(context)
-        if replica.name in silent or (replica.view.term, replica.view.leader) != (leadership.term, leadership.leader)
-    )
+    calls = []
+    for replica in _replicas(context):
+        is_following = replica.view.term == leadership.term and replica.view.leader == leadership.leader
+        if replica.name in silent or not is_following:
+            calls.append(Appoint(pod=replica.pod, leadership=leadership))
+    return tuple(calls)
 
 
 def _replicas(context: Context) -> list[_Replica]:
@@ -125,7 +133,8 @@ def _is_lost(context: Context, known: AggregatorStatus, replicas: Sequence[_Repl
     if pod is None or pod.phase is not PodPhase.READY:
         return True
     state = next((replica.state for replica in replicas if replica.pod.incarnation == pod.incarnation), None)
-    if state is not None and state.boot_id != known.boot_id:
+    has_restarted = state is not None and state.boot_id != known.boot_id
+    if has_restarted:
         return True
     refusal = _refusal(context, known)
     if refusal is not None and refusal.code in _REFUSES_TO_LEAD:
@@ -136,8 +145,10 @@ def _is_lost(context: Context, known: AggregatorStatus, replicas: Sequence[_Repl
 def _refusal(context: Context, known: AggregatorStatus) -> CallFailure | None:
     """Return the failure of the last call that appointed the elected aggregator, if any."""
     pod = context.pods.aggregator
-    appointment = Appoint(pod=pod, leadership=_leadership(context, known)) if pod else None
-    return context.seen.failures.get(appointment.key) if appointment else None
+    if pod is None:
+        return None
+    appointment = Appoint(pod=pod, leadership=_leadership(context, known))
+    return context.seen.failures.get(appointment.key)
 
 
 def _elect(context: Context, known: AggregatorStatus, replicas: Sequence[_Replica]) -> Step:
@@ -154,27 +165,37 @@ def _elect(context: Context, known: AggregatorStatus, replicas: Sequence[_Replic
         }
         return Step(status=status.model_copy(update={"aggregator": known.model_copy(update=update)}))
     if len(bound) == job.spec.aggregator.replicas:
-        held = ((item.name, f"round {item.view.newest.round}" if item.view.newest else "nothing") for item in bound)
+        holdings = []
+        for replica in bound:
+            newest = f"round {replica.view.newest.round}" if replica.view.newest else "nothing"
+            holdings.append(f"{replica.name} holds {newest}")
         message = (
-            f"no aggregator holds round {status.rounds.committed} of the status: "
-            f"{', '.join(f'{name} holds {newest}' for name, newest in held)}; "
+            f"no aggregator holds round {status.rounds.committed} of the status: {', '.join(holdings)}; "
             "restore a folder that belongs to this job, or start a new one"
         )
         return failed(context, status, Reason.CHECKPOINT_LOST, message)
+    # An appointment that names no leader only binds an aggregator to the term.
     leadership = _leadership(context, known)
     missing = (replica.pod for replica in replicas if replica not in bound)
     return Step(status=status, actions=tuple(Appoint(pod=pod, leadership=leadership) for pod in missing))
 
 
 def _most_advanced(eligible: Sequence[_Replica]) -> _Replica:
-    """Return the replica to elect: of those with the model that may have been acknowledged, one with its record."""
+    """Return the replica to elect.
+
+    It must have the newest model, since a majority may have acknowledged that. Among those with this model, one is
+    preferred that also has the round's closed record, which includes the evaluation.
+    """
     highest = max(eligible, key=lambda replica: replica.rank)
     newest = highest.view.newest
     if newest is None:
         return highest
-    held = ((replica, replica.view.newest) for replica in eligible)
-    equal = [replica for replica, item in held if item and (item.round, item.digest) == (newest.round, newest.digest)]
-    return max(equal, key=lambda replica: (replica.view.closed >= newest.round, replica.rank))
+    with_same_model = []
+    for replica in eligible:
+        model = replica.view.newest
+        if model and model.round == newest.round and model.digest == newest.digest:
+            with_same_model.append(replica)
+    return max(with_same_model, key=lambda replica: (replica.view.closed >= newest.round, replica.rank))
 
 
 def _is_bound(replica: _Replica, status: FederatedJobStatus) -> bool:
@@ -191,12 +212,13 @@ def _has_committed(replica: _Replica, status: FederatedJobStatus) -> bool:
         return status.rounds.committed == -1 and committed is None
     if newest.round == status.rounds.committed:
         return newest.digest == committed
-    if current is None or not newest.round == current.number == status.rounds.committed + 1:
-        return False
-    return newest.parent == committed
+    is_current = current is not None and newest.round == current.number
+    is_next = newest.round == status.rounds.committed + 1
+    return is_current and is_next and newest.parent == committed
 
 
 def _leadership(context: Context, known: AggregatorStatus) -> Leadership:
+    """Return the body of an appointment: the term, and the leader once it is elected."""
     job = context.job
     pod = context.pods.aggregator
     model = context.status.model
@@ -251,7 +273,8 @@ def leadership_condition(context: Context) -> tuple[bool, Reason, str]:
         return False, Reason.AGGREGATOR_STARTING, "the aggregators are starting"
     bound = [replica for replica in _replicas(context) if _is_bound(replica, status)]
     is_behind = len(bound) > 0 and not any(_has_committed(replica, status) for replica in bound)
-    if known is not None and known.boot_id is None and ready < total and is_behind:
+    is_electing = known is not None and known.boot_id is None
+    if is_electing and ready < total and is_behind:
         held = f"none of the {ready} aggregators that answer holds round {status.rounds.committed}"
         return False, Reason.WAITING_FOR_STANDBYS, f"{held}; waiting for the others{why}"
     return False, Reason.LEADER_LOST, "the leading aggregator is gone; a standby is taking over"
@@ -282,5 +305,6 @@ def _standby(context: Context, view: StandbyView, before: StandbyStatus | None) 
     since = None
     if view.silent_seconds >= SILENT_SECONDS:
         since = context.now - timedelta(seconds=min(view.silent_seconds, MAX_SILENCE))
-        since = before.silent_since if before and before.silent_since else since
+        if before and before.silent_since:  # keep it, or the status would change in every pass
+            since = before.silent_since
     return StandbyStatus(name=view.name, committed=view.committed, silent_since=since)

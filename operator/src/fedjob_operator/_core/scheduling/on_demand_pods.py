@@ -8,6 +8,9 @@ released, and none while a participant waits for resources. So a job never reque
 
 The survey and an evaluation by clients ask every client. These get their pods in the same way and within the same
 limit, until they have answered. The evaluator comes after them, since it may need their GPUs.
+
+A slot is a role and an index, such as client 3, and the inventory has the state of each. A turn is the time for which a
+client has a pod in order to answer. A host is a pod with several clients.
 """
 
 from collections.abc import Collection, Iterable
@@ -40,8 +43,8 @@ def plan_on_demand(context: Context, inventory: Inventory, asked: frozenset[int]
 
     ``asked`` are the clients that the survey or an evaluation waits for; ``None`` if that is not known.
     """
-    needed, slots = _demand(context, inventory, asked)
-    slots = frozenset(slot for slot in inventory if slot in slots or slot[0] is PodRole.AGGREGATOR)
+    needed, demanded = _demand(context, inventory, asked)
+    slots = frozenset(slot for slot, state in inventory.items() if slot in demanded or state.role is PodRole.AGGREGATOR)
     queued = clients_in(inventory[slot] for slot in slots if inventory[slot].is_queued(context.seen, context.now))
     return PodPlan(slots=slots, needed=needed, queued=needed & queued)
 
@@ -53,7 +56,10 @@ def skipped_clients(context: Context) -> frozenset[int]:
 
 
 def last_progress(context: Context, *others: datetime | None) -> datetime:
-    """Return when a turn ended last, or a later one of other times. None begins without operator and aggregator."""
+    """Return the time from which the limit of a turn counts: the end of the last turn, or the latest of ``others``.
+
+    No turn can begin without the operator, the aggregator and a federation's sites. So it is not before their return.
+    """
     current = context.status.current_round
     since = current.turns.since if current and current.turns else None
     continued = context.status.federation.continued_at if context.status.federation else None
@@ -70,31 +76,33 @@ def _demand(
     if quorum_loss(context.status) and len(candidates) < min_clients(job.spec):
         return frozenset(), frozenset()  # others may use the GPUs until a lost client is replaced
     if current is None:
+        # Before the start, one client is needed to create the initial model.
         needed = frozenset(candidates[:1] if context.status.start_time is None else ())
         return needed, frozenset(_client_slots(job, needed))
     state, view = context.last_answers()
     if view is not None and not _is_about(view, current):
         view = None
     # The pod of a skipped client may hang, so it is not kept for the next round.
-    following = sorted(set(_next_participants(job, current, candidates)) - skipped_clients(context))
+    next_participants = sorted(set(_next_participants(job, current, candidates)) - skipped_clients(context))
     if asked:
-        slots = _turns(job, inventory, asked, following)
+        slots = _turns(job, inventory, asked, next_participants)
         needed = clients_in(inventory[slot] for slot in slots) & asked
-        return needed, slots | _ahead(context, inventory, slots, following)
+        return needed, slots | _ahead(context, inventory, slots, next_participants)
     is_asking = asked is None and current.turns is not None and current.turns.pending > 0
-    if state is None or is_asking or (view is not None and view.state is RoundState.ABANDONED):
-        # No pod is created or deleted between two attempts, or before the aggregator has reported the round's state.
+    is_between_attempts = view is not None and view.state is RoundState.ABANDONED
+    if state is None or is_asking or is_between_attempts:
+        # Keep the pods as they are until the round's state, the asked clients or the next attempt are known.
         running = frozenset(slot for slot, state in inventory.items() if state.is_running)
         return clients_in(inventory[slot] for slot in running).intersection(current.selected), running
-    needed = _unsettled(current, state, view) & frozenset(candidates)
+    needed = _unreported(current, state, view) & frozenset(candidates)
     slots = frozenset(_client_slots(job, needed))
-    is_evaluated = _needs_evaluation(job, current, view)
+    needs_evaluation = _needs_evaluation(job, current, view)
     is_committed = _is_committed(current, state, view)
-    if is_evaluated and not is_committed and EvaluationMode.CLIENTS in evaluation_modes(job.spec):
+    if needs_evaluation and not is_committed and EvaluationMode.CLIENTS in evaluation_modes(job.spec):
         return needed, slots | _ahead(context, inventory, slots, current.selected)  # they evaluate first
-    if is_evaluated and is_committed and EVALUATOR in inventory:
+    if needs_evaluation and is_committed and EVALUATOR in inventory:
         slots |= {EVALUATOR}
-    return needed, slots | _ahead(context, inventory, slots, following, is_evaluated=is_evaluated)
+    return needed, slots | _ahead(context, inventory, slots, next_participants, needs_evaluation=needs_evaluation)
 
 
 def _round_size(job: FederatedJob) -> int:
@@ -109,10 +117,14 @@ def _next_participants(job: FederatedJob, current: CurrentRound, candidates: Col
 
 
 def _turns(
-    job: FederatedJob, inventory: Inventory, asked: frozenset[int], following: Collection[int]
+    job: FederatedJob, inventory: Inventory, asked: frozenset[int], next_participants: Collection[int]
 ) -> frozenset[PodSlot]:
-    """Return the slots that answer now: first those with a pod, and last those that can keep it for the next round."""
-    staying = frozenset(_client_slots(job, following))
+    """Return the slots that answer now, as many as a round has participants.
+
+    Those with a running pod come first, then those with a failed one. Participants of the next round come last, so that
+    they can keep their pods for it.
+    """
+    staying = frozenset(_client_slots(job, next_participants))
 
     def rank(slot: PodSlot) -> tuple[bool, bool, bool]:
         state = inventory[slot]
@@ -124,6 +136,7 @@ def _turns(
 
 
 def _client_slots(job: FederatedJob, indices: Iterable[int]) -> list[PodSlot]:
+    """Return the slots of some clients in their order, and that of a host once."""
     return [*dict.fromkeys((PodRole.CLIENT, pod_index(job, index)) for index in indices)]
 
 
@@ -133,7 +146,7 @@ def _ahead(
     slots: frozenset[PodSlot],
     selected: Collection[int],
     *,
-    is_evaluated: bool = False,
+    needs_evaluation: bool = False,
 ) -> frozenset[PodSlot]:
     """Return the slots that are filled ahead of time: the evaluator first, then the clients that are needed next."""
     job = context.job
@@ -141,16 +154,18 @@ def _ahead(
     if any(inventory[slot].is_queued(context.seen, context.now) for slot in slots & inventory.keys()):
         return frozenset()
     running = frozenset(slot for slot, state in inventory.items() if state.is_running)
+    # New pods must not take the resources of those that are needed now.
     may_create = all(slot in inventory and inventory[slot].is_ready for slot in clients)
     following = _client_slots(job, selected)
     ahead = [slot for slot in following if slot not in slots and (may_create or slot in running)]
     ahead.sort(key=lambda slot: slot not in running)
-    room = _round_size(job) - (len(selected) - len(following)) - len(clients)  # participants of one host share its pod
-    cost = 1 if job.spec.evaluation.gpus else 0
+    sharing_pods = len(selected) - len(following)  # participants that need no pod besides that of their host
+    room = _round_size(job) - sharing_pods - len(clients)
+    evaluator_cost = 1 if job.spec.evaluation.gpus else 0  # only with GPUs does it take a client's place
     if EVALUATOR in slots:
-        room -= cost
-    elif is_evaluated and (may_create or EVALUATOR in running) and room >= cost:
-        return frozenset([EVALUATOR, *ahead[: room - cost]])
+        room -= evaluator_cost
+    elif needs_evaluation and (may_create or EVALUATOR in running) and room >= evaluator_cost:
+        return frozenset([EVALUATOR, *ahead[: room - evaluator_cost]])
     return frozenset(ahead[: max(room, 0)])
 
 
@@ -166,7 +181,7 @@ def _is_committed(current: CurrentRound, state: AggregatorState, view: RoundView
     return committed >= current.number or current.state is IntentState.EVALUATING
 
 
-def _unsettled(current: CurrentRound, state: AggregatorState, view: RoundView | None) -> frozenset[int]:
+def _unreported(current: CurrentRound, state: AggregatorState, view: RoundView | None) -> frozenset[int]:
     """Return the participants whose report is still missing."""
     if _is_committed(current, state, view):
         return frozenset()

@@ -2,6 +2,8 @@
 
 The decision calls `plan_pods` in each pass. Each slot, such as client 3, has one pod at a time. A failed pod gets a
 successor after a pause, and the latest failed ones are kept, since their logs and exit codes show the cause.
+An incarnation identifies one run of a pod's program. A member is a client that its site starts, in a federation through
+the site's agent; it has a slot, but the operator creates no pod for it.
 
 With Kueue, the pods of a job are admitted together, as one pod group.
 A queue that preempts a group ends all its pods, and considers the group finished once the last one has ended. It never
@@ -75,15 +77,19 @@ def replacement_delay(ordinal: int) -> timedelta:
 
 
 def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
-    """Plan the pods of a job that is not finished; ``asked`` is as for `plan_on_demand`."""
+    """Plan the pods of a job that is not finished.
+
+    With ``clientPods: PerRound``, ``asked`` are the clients that the survey or an evaluation waits for, if known.
+    """
     job = context.job
     seen = context.seen
     now = context.now
     inventory = take_inventory(job, seen)
     is_on_demand = has_on_demand_pods(job.spec)
     plan = plan_on_demand(context, inventory, asked) if is_on_demand else _plan_permanent(context, inventory)
-    if job.status.volume and job.status.volume.round is None:  # its rounds may be complete
-        plan = PodPlan(slots=frozenset(slot for slot in inventory if slot[0] is PodRole.AGGREGATOR))
+    is_reading_kept_volume = job.status.volume is not None and job.status.volume.round is None
+    if is_reading_kept_volume:  # the earlier job may have left no round to train, so clients have to wait
+        plan = PodPlan(slots=frozenset(slot for slot, state in inventory.items() if state.role is PodRole.AGGREGATOR))
     lost = frozenset(slot for slot, state in inventory.items() if state.is_lost)
     states = [state for slot, state in inventory.items() if slot in plan.slots]
     remaining = plan.slots | lost
@@ -94,19 +100,18 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     awaited = [
         state for state in unready if state.role is not PodRole.CLIENT or not plan.needed.isdisjoint(state.clients)
     ]
-    leaders = {index: pod for (role, index), pod in pods.items() if role is PodRole.AGGREGATOR}
-    members = [state for state in unready if state.is_external and seen.members is not None]
-    disconnected = client_states(
-        state.slot for state in members if state.pod is None or state.pod.phase is PodPhase.EXITED
-    )
+    aggregators = {index: pod for (role, index), pod in pods.items() if role is PodRole.AGGREGATOR}
+    unready_members = [state for state in unready if state.is_external and seen.members is not None]
+    absent_members = [state for state in unready_members if state.pod is None or state.pod.phase is PodPhase.EXITED]
+    disconnected = client_states(state.slot for state in absent_members)  # their indices
     return replace(
         plan,
         actions=(*actions, *_late_dismissals(context)),
         wake_at=earliest(due, plan.wake_at),
         inventory=inventory,
         not_ready={state.slot: state.problem(seen, now) for state in awaited},
-        aggregator=_leader(job, leaders),
-        aggregators=leaders,
+        aggregator=_leader(job, aggregators),
+        aggregators=aggregators,
         evaluator=inventory.get(EVALUATOR) if EVALUATOR in remaining else None,
         wanted=_in_order(tuple(state.clients for state in inventory.values())),
         clients=_ByClient([(inventory[slot].clients, pod) for slot, pod in pods.items()]),
@@ -114,7 +119,7 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
         lost=clients_in(inventory[slot] for slot in lost),
         displaced=clients_in(state for state in inventory.values() if state.is_displaced),
         disconnected=disconnected,
-        joining=client_states(state.slot for state in members) - disconnected,
+        joining=client_states(state.slot for state in unready_members) - disconnected,
     )
 
 
@@ -124,7 +129,7 @@ def _in_order(parts: tuple[Sequence[int], ...]) -> tuple[int, ...]:
 
 
 class _ByClient(Mapping[int, PodView]):
-    """The pod of each client. A host may have 10,000, which is too many to list in each pass."""
+    """The pod of each client. One pod may have 10,000 clients, which are too many to list anew in each pass."""
 
     def __init__(self, pods: Sequence[tuple[Sequence[int], PodView]]) -> None:
         self._pods = [pod for _, pod in pods]
@@ -145,6 +150,7 @@ class _ByClient(Mapping[int, PodView]):
 
 @lru_cache(maxsize=8)  # holds no pods, since it outlives their job
 def _positions(parts: tuple[Sequence[int], ...]) -> Mapping[int, int]:
+    """Return the position of each client's pod, given the clients of each pod."""
     return {index: position for position, clients in enumerate(parts) for index in clients}
 
 
@@ -170,20 +176,22 @@ def _release(context: Context, inventory: Inventory) -> tuple[bool, datetime | N
     """
     status = context.status
     spec = context.spec
-    progress = quorum_loss(status)
-    if progress is None:
+    waiting = quorum_loss(status)
+    if waiting is None:
         return False, None
-    states = [state for slot, state in inventory.items() if slot[0] is not PodRole.AGGREGATOR]
+    states = [state for state in inventory.values() if state.role is not PodRole.AGGREGATOR]
     num_ready = len(clients_in(state for state in states if state.is_ready))
     has_pods = context.platform.has_containers and not all(state.is_lost or state.is_external for state in states)
     if status.start_time is None or not has_pods or num_ready >= min_clients(spec):
         return False, None
-    since = max(progress.last_transition_time, status.released_at or progress.last_transition_time)
-    length = spec.startup_deadline_seconds
-    periods = max(int((context.now - since).total_seconds()), 0) // length
-    if periods > 0 and len(clients_in(state for state in states if not state.is_lost)) < min_clients(spec):
+    since = max(waiting.last_transition_time, status.released_at or waiting.last_transition_time)
+    period_seconds = spec.startup_deadline_seconds
+    full_periods = max(int((context.now - since).total_seconds()), 0) // period_seconds
+    not_lost = clients_in(state for state in states if not state.is_lost)
+    if full_periods > 0 and len(not_lost) < min_clients(spec):
         return True, END_OF_TIME
-    return periods % 2 == 1, after(since, (periods + 1) * length)
+    is_released = full_periods % 2 == 1
+    return is_released, after(since, (full_periods + 1) * period_seconds)
 
 
 def _pod_actions(
@@ -195,13 +203,14 @@ def _pod_actions(
     """
     seen = context.seen
     now = context.now
-    blocked = {state.slot for state in states if state.is_blocked}
+    blocked = {state.slot for state in states if state.is_blocked}  # a replaced pod still uses their volume
     kept = {pod.incarnation for slot, pod in pods.items() if slot not in blocked} | kept_pods(context)
     group = _pod_group(context, pods.values())
     creations = []
     introductions = []
     due = []
     # A creation that is still under way when its group ends leaves two incomplete groups, which are never admitted.
+    # So a starting pod of another group is deleted, and its successor joins the newest group.
     starting = (pod for pod in pods.values() if group is not None and pod.phase is PodPhase.STARTING)
     kept -= {pod.incarnation for pod in starting if pod.pod_group not in (None, group)}
     for state in states:
@@ -220,25 +229,30 @@ def _pod_actions(
 
 
 def _creation_time(context: Context, state: SlotState) -> datetime | None:
-    """Return when the next pod of a slot is created; ``None`` while the current one may run, or if there is none."""
+    """Return when the next pod of a slot is created; ``None`` while the current one may run, or if it gets none."""
     pod = state.pod
     if state.is_external:
         return None
-    if pod is None or pod.is_kept:
+    if pod is None or pod.is_kept:  # only a finalizer keeps such a pod
         return _after_disruptions(context, state)
     if pod.phase is not PodPhase.EXITED:
         at = unreachable_at(pod)
-        # A slot with a volume only wakes the decision, which reports the unreachable node.
-        return None if at is not None and at <= context.now and state.has_volume and not pod.has_ended else at
-    if state.is_lost or (pod.lingers and state.has_volume):
+        # On an unreachable node, the pod may still write to its volume, so it gets no successor. Until then, the time
+        # only wakes the decision, which reports that node.
+        may_still_write = state.has_volume and not pod.has_ended
+        return None if may_still_write and is_unreachable(pod, context.now) else at
+    if state.is_lost or (pod.lingers and state.has_volume):  # a container of a lingering pod still runs
         return None
     replacements = max(state.tally.failures_with(pod, state.first_ordinal) - 1, 0)
     has_raised = pod.exit is not None and pod.exit.reason in RAISED
     pause = context.platform.retry_pause(replacements) if has_raised else replacement_delay(replacements)
-    if is_excused(pod):  # the tally has its pause, except in a finished job
+    if is_excused(pod):
+        # The cluster has ended it. If the tally has counted that, this is 0, and `_after_disruptions` gives the pause.
+        # A finished job counts nothing, so there the pause grows with the ordinal.
         pause = replacement_delay(max(pod.ordinal - state.tally.ordinal, 0))
-    # The successor may need the GPUs or the quota of a lingering pod, but does not wait for a silent node.
-    return max(after(pod.since, max(pause, SILENCE) if pod.lingers else pause), _after_disruptions(context, state))
+    if pod.lingers:  # the successor may need its GPUs or its quota, but does not wait for a silent node
+        pause = max(pause, SILENCE)
+    return max(after(pod.since, pause), _after_disruptions(context, state))
 
 
 def _after_disruptions(context: Context, state: SlotState) -> datetime:
@@ -251,9 +265,11 @@ def _after_disruptions(context: Context, state: SlotState) -> datetime:
 
 def _introduction(seen: Observed, pod: PodView) -> list[Action]:
     """Return the call that queries the state of a new program, or sends the job to a new member."""
-    if pod.url is None or pod.incarnation in seen.infos or pod.incarnation in seen.replicas:
+    has_answered = pod.incarnation in seen.infos or pod.incarnation in seen.replicas
+    if pod.url is None or has_answered:
         return []
-    if pod.relay is not None:
+    is_member = pod.relay is not None
+    if is_member:
         return [ConfigureClient(pod=pod)]
     return [ReadState(pod=pod) if pod.role is PodRole.AGGREGATOR else FetchInfo(pod=pod)]
 
@@ -311,10 +327,12 @@ def remaining_pods(context: Context) -> list[PodView]:
 def release_pods(
     context: Context, *, keep_aggregators: bool = False, dismissed: Collection[str] = ()
 ) -> tuple[Action, ...]:
-    """Return the actions that delete all pods but those kept for their logs, some incarnations, and the aggregators."""
-    aggregators = PodRole.AGGREGATOR if keep_aggregators else None
+    """Return the actions that delete all pods, except those kept for their logs and the ``dismissed`` incarnations."""
     kept = kept_pods(context).union(dismissed)
-    return _deletions(pod for pod in context.seen.pods if pod.role is not aggregators and pod.incarnation not in kept)
+    pods = [pod for pod in context.seen.pods if pod.incarnation not in kept]
+    if keep_aggregators:
+        pods = [pod for pod in pods if pod.role is not PodRole.AGGREGATOR]
+    return _deletions(pods)
 
 
 def replace_uncallable(job: FederatedJob, seen: Observed) -> tuple[Action, ...]:
@@ -342,27 +360,25 @@ def _leader(job: FederatedJob, aggregators: Mapping[int, PodView]) -> PodView | 
         return aggregators.get(0)
     known = job.status.aggregator
     pod = aggregators.get(leading_index(job))
-    is_elected = known is not None and known.boot_id is not None and pod is not None and pod.incarnation == known.uid
-    return pod if is_elected else None
+    if known is None or known.boot_id is None:  # no leader is elected
+        return None
+    return pod if pod is not None and pod.incarnation == known.uid else None
 
 
 def listening(context: Context, step: Step) -> Step:
-    """Return the step that also lists members and replaced clients, unless it learns of them in another way."""
+    """Return the step that also asks the aggregator for its members and for requests to replace clients, if needed."""
     aggregator = context.aggregator
     if aggregator is None or context.state is None or aggregator.url is None:
         return step
     # The view of a round includes the requested replacements, but not the members.
     has_view = any(isinstance(action, OpenRound | WatchRound) for action in step.actions)
-    is_complete = has_view or context.pods.ready.issuperset(context.pods.wanted)
-    if is_complete and not has_external(context.job):
+    asks_for_replacements = not has_view and not context.pods.ready.issuperset(context.pods.wanted)
+    if not asks_for_replacements and not has_external(context.job):
         return step
     groups = external_groups(context.job)
     has_names = groups is not None and any(group.members for group in groups.groups)
-    return step.acting(
-        ListReplaced(
-            pod=aggregator, groups=groups if has_names else None, is_urgent=_expects_sites(context, aggregator)
-        )
-    )
+    is_urgent = _expects_sites(context, aggregator)
+    return step.acting(ListReplaced(pod=aggregator, groups=groups if has_names else None, is_urgent=is_urgent))
 
 
 def _expects_sites(context: Context, aggregator: PodView) -> bool:
@@ -372,5 +388,7 @@ def _expects_sites(context: Context, aggregator: PodView) -> bool:
     if federation is None or federation.admitted_at is None:
         return False
     since = max(federation.admitted_at, federation.waiting_since or federation.admitted_at, aggregator.since)
-    is_missing = context.seen.members is None or len(pods.disconnected | pods.joining) > num_gone(context.status)
+    # Sites that have rejected the job, or were removed, will never start a member.
+    expected = len(pods.disconnected | pods.joining) - num_gone(context.status)
+    is_missing = context.seen.members is None or expected > 0
     return is_missing and context.now < after(since, REGISTER_SECONDS)

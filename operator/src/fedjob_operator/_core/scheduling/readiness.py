@@ -30,9 +30,11 @@ def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with current counts and readiness."""
     pods = context.pods
     now = context.now
-    lost = tuple(sorted(pods.lost | (pods.disconnected & pods.clients.keys())))
+    departed = pods.disconnected & pods.clients.keys()  # external clients that had registered before
+    lost = tuple(sorted(pods.lost | departed))
     clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
-    status = with_gpu_use(context, with_counts(context, status, clients, _aggregators(context, status)))
+    status = with_counts(context, status, clients, _aggregators(context, status))
+    status = with_gpu_use(context, status)
     holds, reason, message = _clients_condition(context, status)
     status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=now)
     holds, reason, message = _aggregator_condition(context)
@@ -46,29 +48,31 @@ def _aggregators(context: Context, status: FederatedJobStatus) -> AggregatorStat
 
 
 def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bool, Reason, str]:
+    """Return whether ClientsReady holds, with its reason and message."""
     pods = context.pods
     clients = status.clients
     is_enough = num_available(context) >= min_clients(context.spec)
     counted = f"{clients.ready} of {clients.desired} are ready"
-    if has_on_demand_pods(context.spec):
-        ready = pods.ready & pods.needed
-        is_enough = is_enough and (bool(ready) or not pods.needed)
-        counted = f"{len(ready)} of {len(pods.needed)} clients needed now are ready"
-        counted = counted if pods.needed else "no client is needed now"
-    if not is_enough or pods.queued:
+    if has_on_demand_pods(context.spec):  # only the clients that are needed now have pods
+        counted = "no client is needed now"
+        if pods.needed:
+            ready = pods.ready & pods.needed
+            is_enough = is_enough and bool(ready)
+            counted = f"{len(ready)} of {len(pods.needed)} clients needed now are ready"
+    if not is_enough or pods.queued:  # queued pods wait for resources that others hold
         missing = [problem for (role, _), problem in sorted(pods.not_ready.items()) if role is PodRole.CLIENT]
         actionable = (problem.reason for problem in missing if problem.is_actionable)
         reason = next(actionable, None) or Reason.WAITING_FOR_CLIENTS
         parts = [counted, missing_clients(context)]
-        if reason is Reason.GPU_UNAVAILABLE and (count := missing_gpus(context)):
-            parts.insert(1, count)
+        if reason is Reason.GPU_UNAVAILABLE and (gpu_message := missing_gpus(context)):
+            parts.insert(1, gpu_message)
         return is_enough, reason, "; ".join(parts)
     contested = [index for index, member in sorted((context.seen.members or {}).items()) if member.is_contested]
     if contested:
         names = shortened([client_title(context.job, index) for index in contested], 3)
         return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
-    if slow := clients_on_cpu(context):
-        return True, Reason.GPU_UNAVAILABLE, f"{counted}; {slow}"
+    if cpu_message := clients_on_cpu(context):
+        return True, Reason.GPU_UNAVAILABLE, f"{counted}; {cpu_message}"
     causes = (problem.reason for (role, _), problem in pods.not_ready.items() if role is PodRole.CLIENT)
     if context.platform.has_containers and any(causes):
         counted = f"{counted}; {missing_clients(context)}"
@@ -76,7 +80,9 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
 
 
 def _aggregator_condition(context: Context) -> tuple[bool, Reason, str]:
-    if context.state is None:
+    """Return whether AggregatorReady holds, with its reason and message."""
+    has_answered = context.state is not None
+    if not has_answered:
         for aggregator in context.pods.aggregators.values():
             failure = context.seen.failures.get(ReadState(pod=aggregator).key)
             if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
@@ -89,6 +95,6 @@ def _aggregator_condition(context: Context) -> tuple[bool, Reason, str]:
         return False, problem.reason, f"the aggregator: {problem.message}"
     if pod and pod.phase is PodPhase.READY and (silence := unanswered_call(context, pod)):
         return False, Reason.AGGREGATOR_UNREACHABLE, f"the aggregator does not answer: {silence.message}"
-    if context.state is None:
+    if not has_answered:
         return False, Reason.AGGREGATOR_STARTING, "the aggregator is starting"
     return True, Reason.AGGREGATOR_READY, ""

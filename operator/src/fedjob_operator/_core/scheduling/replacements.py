@@ -4,7 +4,8 @@ A client whose pod still runs is replaced on request, `DELETE /v1/clients/{clien
 status first records the lowest ordinal that counts for the index. Pods below it are deleted for good, so repeated
 requests are idempotent.
 
-The ordinal numbers the successive pods of one client, and its generation counts the requested replacements.
+The ordinal numbers the successive pods of one client, and its generation counts the requested replacements. A host is a
+pod with several clients. A member is a client that its site starts, so the operator cannot replace it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -22,8 +23,8 @@ def with_replacements(context: Context) -> FederatedJobStatus:
     if not context.seen.replaced:
         return context.status
     done = {entry.index: entry.generation for entry in context.status.clients.replaced}
-    wanted = {index for index, group in wanted_clients(context.job).items() if group.external is None}
-    requested = {index: count for index, count in context.seen.replaced.items() if index in wanted}
+    with_pods = {index for index, group in wanted_clients(context.job).items() if group.external is None}
+    requested = {index: count for index, count in context.seen.replaced.items() if index in with_pods}
     new = {index: count for index, count in requested.items() if count > done.get(index, 0)}
     return _with_replaced(context, context.status, new) if new else context.status
 
@@ -35,19 +36,23 @@ def with_overdue(
 
     A client that misses one deadline keeps training, and the next attempt uses its result. A host counts as one client.
     """
-    missed = {item.client for item in failures if item.reason == Reason.DEADLINE_EXCEEDED}
-    missed = {pod_index(context.job, index) for index in missed if _was_ready(context.pods.clients.get(index), current)}
-    before = frozenset(status.clients.overdue)
+    late_clients = {failure.client for failure in failures if failure.reason == Reason.DEADLINE_EXCEEDED}
+    had_full_time = {index for index in late_clients if _was_ready(context.pods.clients.get(index), current)}
+    missed_now = {pod_index(context.job, index) for index in had_full_time}
+    missed_before = frozenset(status.clients.overdue)
+    missed_twice = missed_now & missed_before
+    # No one has requested these replacements, so the generations stay.
     generations = {entry.index: entry.generation for entry in status.clients.replaced}
-    status = _with_replaced(context, status, {index: generations.get(index, 0) for index in missed & before})
-    selected = {pod_index(context.job, index) for index in current.selected} if before else set()
-    overdue = sorted((before - selected) | (missed - before))
+    status = _with_replaced(context, status, {index: generations.get(index, 0) for index in missed_twice})
+    selected = {pod_index(context.job, index) for index in current.selected} if missed_before else set()
+    not_tried_again = missed_before - selected
+    overdue = sorted(not_tried_again | (missed_now - missed_before))
     return status.model_copy(update={"clients": status.clients.model_copy(update={"overdue": tuple(overdue)})})
 
 
 def _was_ready(pod: PodView | None, current: CurrentRound) -> bool:
     """Return whether a client's pod was ready for the whole attempt."""
-    if pod is None or pod.relay is not None or current.started_at is None:
+    if pod is None or pod.relay is not None or current.started_at is None:  # only members have a relay
         return False
     return pod.phase is PodPhase.READY and pod.since <= current.started_at
 

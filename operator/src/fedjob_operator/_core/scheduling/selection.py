@@ -28,20 +28,21 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
         candidates: Client indices that are not lost.
         count: Number of participants; all candidates are selected if there are fewer.
     """
-    return _first(f"select/{seed}/{round_number}/{resample}/".encode(), tuple(candidates), count)
+    return _first_by_hash(f"select/{seed}/{round_number}/{resample}/".encode(), tuple(candidates), count)
 
 
 @lru_cache(maxsize=8)  # the next round's participants are needed in every pass of a round
-def _first(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
+def _first_by_hash(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
     if count >= len(candidates):
         return tuple(sorted(candidates))
-    start = sha256(prefix).copy
+    prefix_hasher = sha256(prefix)
     ranks = []
     for digits in _digits(candidates):
-        hasher = start()  # a copy is cheaper than a new one
+        hasher = prefix_hasher.copy()  # a copy is cheaper than a new one
         hasher.update(digits)
         ranks.append(hasher.digest())
-    return tuple(sorted(index for _, index in nsmallest(count, zip(ranks, candidates, strict=True))))
+    lowest = nsmallest(count, zip(ranks, candidates, strict=True))
+    return tuple(sorted(index for _rank, index in lowest))
 
 
 @lru_cache(maxsize=8)
@@ -56,10 +57,12 @@ def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ..
     excluded = pods.lost | pods.disconnected | pods.joining
     candidates = [index for index in pods.wanted if index not in excluded] if excluded else pods.wanted
     if round_number == 0:
-        # Only clients with a pod can load an initial model from a volume or another job.
+        # Only clients with a pod can load an initial model from a volume or another job. So external clients, which
+        # have a relay, come last.
         ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))
-        return tuple((ready or candidates)[:1])
-    if direction := context.seen.direction:
+        choices = ready or candidates
+        return tuple(choices[:1])
+    if direction := context.seen.direction:  # a Flower ServerApp chooses the participants
         current = context.status.current_round
         return current.selected if current and current.number == round_number else direction.participants
     count = clients_per_round(spec) + over_select(spec)

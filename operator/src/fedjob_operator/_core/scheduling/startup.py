@@ -3,11 +3,11 @@
 A job that cannot start in time releases its pods and tries again later. Otherwise two jobs that each hold half of a
 cluster's GPUs would wait for each other forever.
 
-Suspending abandons an open round at once, since people suspend a job to get its GPUs now. The intent stays in the
-status, and the resumed job repeats the round with the same participants, as after a restart of the aggregator.
+Suspending abandons an open round at once, since people suspend a job to get its GPUs now. Its number and participants
+stay in the status, and the resumed job repeats it with them, as after a restart of the aggregator.
 
-The checkpoint of another job that a job begins with is written into the status before any pod is created. So a job that
-waits for it holds no resources, and begins with the same model however often it is restarted.
+The origin, the checkpoint of another job that a job begins with, is written into the status before any pod is created.
+So a job that waits for it holds no resources, and begins with the same model however often it is restarted.
 """
 
 from dataclasses import replace
@@ -56,7 +56,8 @@ def begin_startup(context: Context, status: FederatedJobStatus, attempt: int = 1
 def claimed(status: FederatedJobStatus, now: datetime, key_id: str | None = None) -> FederatedJobStatus:
     """Return the status with which an operator takes over a job: with a new term, and its key.
 
-    The time without an operator does not count towards the startup deadline.
+    The higher term lets the programs refuse the previous operator. The time without an operator does not count towards
+    the startup deadline.
     """
     status = status.model_copy(update={"term": min(status.term + 1, MAX_SAFE_INTEGER), "key_id": key_id})
     startup = status.startup
@@ -77,9 +78,9 @@ def watch_startup(context: Context, step: Step) -> Step:
     if context.now < limit:
         return step.waking(limit)
     attempt = status.startup.attempt
-    most = context.platform.startup_attempts
-    message = f"not started within {context.spec.startup_deadline_seconds} s: {_missing(context)}"
-    if most is not None and attempt >= most:
+    max_attempts = context.platform.startup_attempts
+    message = f"not started within {context.spec.startup_deadline_seconds} s: {_why_not_started(context)}"
+    if max_attempts is not None and attempt >= max_attempts:
         message = f"{message}; given up after {attempt} attempts"
         return failed(context, status, Reason.STARTUP_DEADLINE_EXCEEDED, message)
     retry_at = after(context.now, retry_delay(context.job.metadata.uid, attempt))
@@ -104,11 +105,12 @@ def wait_to_retry(context: Context, startup: Startup) -> Step:
 def retry_delay(uid: str, attempt: int) -> timedelta:
     """Return the pause before the next attempt: 1, 2, 4 … at most 30 minutes, plus jitter derived from the job."""
     pause = backoff_seconds(attempt, FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS)
-    share = int.from_bytes(sha256(f"startup/{uid}/{attempt}".encode()).digest()[:4], "big") / 2**32
+    digest = sha256(f"startup/{uid}/{attempt}".encode()).digest()
+    share = int.from_bytes(digest[:4], "big") / 2**32  # from 0 to 1; the decision uses no random numbers
     return timedelta(seconds=pause + round(pause * _JITTER * share))
 
 
-def _missing(context: Context) -> str:
+def _why_not_started(context: Context) -> str:
     aggregator = context.status.condition(ConditionType.AGGREGATOR_READY)
     if context.state is None:  # nothing starts without an aggregator
         return aggregator.message if aggregator and aggregator.message else "the aggregator is not ready"
@@ -160,14 +162,15 @@ def resume(context: Context, status: FederatedJobStatus) -> Step:
 
 def await_origin(context: Context) -> Step | None:
     """Return the step that finds the checkpoint of another job; ``None`` once it is known, or if none is needed."""
-    origin = context.spec.model.init_from
+    init_from = context.spec.model.init_from
     status = context.status
-    if origin is None or origin.federated_job is None or status.origin or status.start_time or status.model:
+    if init_from is None or init_from.federated_job is None or status.origin:
         return None
-    if status.volume:
+    has_begun = status.start_time or status.model or status.volume  # the last: it continues an earlier job
+    if has_begun:
         return None
-    action = FindOrigin(ask=origin.federated_job, attempt=0, origin=None)
-    search = found_for(context, 0)
+    action = FindOrigin(ask=init_from.federated_job, attempt=0, origin=None)
+    search = found_for(context, attempt=0)
     if search and search.origin:
         return begin_startup(context, status.model_copy(update={"origin": search.origin}))
     if search and search.is_final:
@@ -185,15 +188,17 @@ def await_origin(context: Context) -> Step | None:
 def await_model_url(context: Context, attempt: int, step: Step) -> Step | None:
     """Return the step that finds the URL of another job's model; ``None`` once it is known, or if none is needed."""
     origin = context.status.origin
-    wanted = context.spec.model.init_from
-    if origin is None or origin.path is not None or wanted is None or wanted.federated_job is None:
+    init_from = context.spec.model.init_from
+    if origin is None or init_from is None or init_from.federated_job is None:
+        return None
+    if origin.path is not None:  # the checkpoint is a file on this machine
         return None
     search = found_for(context, attempt)
     if search and search.url and search.token:
         return None
     if search and search.is_final:
         return failed(context, step.status, Reason.INITIAL_MODEL_LOST, search.message)
-    step = step.acting(FindOrigin(ask=wanted.federated_job, attempt=attempt, origin=origin))
+    step = step.acting(FindOrigin(ask=init_from.federated_job, attempt=attempt, origin=origin))
     return _pending(context, step, search.message) if search and search.message else step
 
 
@@ -210,25 +215,28 @@ def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int =
     """
     status = other.status
     name = other.metadata.name
-    over = is_finished(status)
-    if ask.checkpoint is not Checkpoint.ROUND and not over:
+    has_finished = is_finished(status)
+    if ask.checkpoint is not Checkpoint.ROUND and not has_finished:
         return OriginSeen(attempt=attempt, message=f"job {name} has not finished: it is {status.phase}")
     best = {status.best.round: status.best.digest} if status.best else {}
     newest = {status.model.round: status.model.digest} if status.model else {}
-    kept = {row.number: row.digest for row in status.recent_rounds[-2:]} | best | newest
-    wanted = {
+    kept_digests = {row.number: row.digest for row in status.recent_rounds[-2:]} | best | newest
+    wanted_round = {
         Checkpoint.BEST: status.best.round if status.best else None,
         Checkpoint.FINAL: status.model.round if status.model else None,
         Checkpoint.ROUND: ask.round,
     }[ask.checkpoint]
-    if wanted is not None and wanted in kept:
+    if wanted_round is not None and wanted_round in kept_digests:
         columns = status.columns.model if status.columns else None
-        origin = Origin(job=name, uid=other.metadata.uid, round=wanted, digest=kept[wanted], columns=columns)
+        origin = Origin(
+            job=name, uid=other.metadata.uid, round=wanted_round, digest=kept_digests[wanted_round], columns=columns
+        )
         return OriginSeen(attempt=attempt, origin=origin)
-    if ask.checkpoint is Checkpoint.ROUND and not over and (ask.round or 0) > status.rounds.committed:
+    may_still_come = not has_finished and (ask.round or 0) > status.rounds.committed
+    if ask.checkpoint is Checkpoint.ROUND and may_still_come:
         message = f"job {name} has committed {max(status.rounds.committed, 0)} rounds; waiting for round {ask.round}"
         return OriginSeen(attempt=attempt, message=message)
-    return OriginSeen(attempt=attempt, message=_why_never(ask, other, sorted(kept)), is_final=True)
+    return OriginSeen(attempt=attempt, message=_why_never(ask, other, sorted(kept_digests)), is_final=True)
 
 
 def _why_never(ask: JobCheckpoint, other: FederatedJob, kept: list[int]) -> str:
@@ -249,15 +257,15 @@ def found_for(context: Context, attempt: int) -> OriginSeen | None:
 
 def initial_model(context: Context, attempt: int) -> InitialModel | None:
     """Return where the aggregator finds the job's initial model; ``None`` if a client creates it."""
-    wanted = context.spec.model.init_from
+    init_from = context.spec.model.init_from
     origin = context.status.origin
-    if wanted is None:
+    if init_from is None:
         return None
-    if wanted.claim is not None:
-        return InitialModel(location=wanted.claim.mounted_path)
+    if init_from.claim is not None:
+        return InitialModel(location=init_from.claim.mounted_path)
     if download := model_origin(context, attempt):
         return InitialModel(location=download.model_url, token=download.token, authority=download.authority)
-    return InitialModel(location=str(origin.path if origin else wanted.file))
+    return InitialModel(location=str(origin.path if origin else init_from.file))
 
 
 def model_origin(context: Context, attempt: int) -> ModelOrigin | None:

@@ -41,11 +41,13 @@ class Authenticator:
         with self._named_errors():
             address = _address(profile.cluster.server)
             self.server = address.geturl().rstrip("/")
-            # In a pod, a proxy for the internet does not know the cluster's addresses.
-            self.proxy = proxy_for(self.server, profile.cluster.proxy_url, os.environ if profile.context else {})
+            is_service_account = not profile.context
+            # In a pod, ignore the proxy variables: a proxy for the internet does not know the cluster's addresses.
+            self.proxy = proxy_for(self.server, profile.cluster.proxy_url, {} if is_service_account else os.environ)
         self._has_tls = address.scheme == "https"
-        # kubectl sends no credentials without TLS. Our releases do, which is harmless within this machine.
-        self.sends_credentials = self._has_tls or (is_loopback(address.hostname or "") and not self.proxy)
+        # kubectl sends no credentials without TLS. fedjob does if they stay on this machine, where that is harmless.
+        stays_on_machine = is_loopback(address.hostname or "") and not self.proxy
+        self.sends_credentials = self._has_tls or stays_on_machine
         self._lock = Lock()
         self._ticket: Ticket | None = None
         self._refused: Ticket | None = None
@@ -53,17 +55,20 @@ class Authenticator:
     def cached(self) -> Ticket | None:
         """Return the ticket if it is still valid, without blocking."""
         ticket = self._ticket
-        return (
-            ticket
-            if ticket and ticket is not self._refused and utc_now().timestamp() < ticket.credentials.expires_at
-            else None
-        )
+        if ticket is None or ticket is self._refused:
+            return None
+        is_current = utc_now().timestamp() < ticket.credentials.expires_at
+        return ticket if is_current else None
 
     def ticket(self) -> Ticket:
         """Return a valid ticket. This may run a plugin, once for all threads that wait."""
         with self._lock, self._named_errors():
-            self._ticket = self.cached() or self._issue(self._reloaded() if self._ticket else self.profile)
-            return self._ticket
+            ticket = self.cached()
+            if ticket is None:
+                is_renewal = self._ticket is not None
+                ticket = self._issue(self._reloaded() if is_renewal else self.profile)
+                self._ticket = ticket
+            return ticket
 
     def discard(self, ticket: Ticket | None) -> None:
         """Stop using a ticket that the server has refused."""
@@ -88,15 +93,17 @@ class Authenticator:
         for name, value in headers:
             if not value.isprintable():  # the error of an HTTP library would quote it
                 raise LoginError(f"the value for {name} has a line break or another control character; remove it")
-        tls = self._ticket.tls if self._ticket and self._ticket.credentials.tls == credentials.tls else None
+        tls = None
+        if self._ticket and self._ticket.credentials.tls == credentials.tls:
+            tls = self._ticket.tls  # connections are pooled by their context, so this keeps them in use
         if tls is None and self._has_tls:
-            tls = credentials.tls.context(
-                profile.cluster.tls_server_name if self.proxy and self.proxy.is_socks else None
-            )
+            uses_socks = self.proxy is not None and self.proxy.is_socks
+            tls = credentials.tls.context(profile.cluster.tls_server_name if uses_socks else None)
         return Ticket(credentials=credentials, headers=tuple(headers), tls=tls)
 
     @contextmanager
     def _named_errors(self) -> Iterator[None]:
+        """Add to an error which context or ServiceAccount the login was for."""
         context = self.profile.context
         files = self.profile.files
         try:

@@ -1,4 +1,8 @@
-"""Turn the entries of a kubeconfig into headers and certificates, with kubectl's order of precedence."""
+"""Turn the entries of a kubeconfig into headers and certificates, with kubectl's order of precedence.
+
+The login calls this whenever it needs new credentials. A profile is the selected cluster and user. A plugin is the
+program in the user's ``exec`` entry, which prints credentials.
+"""
 
 import math
 from dataclasses import dataclass, field, replace
@@ -34,7 +38,7 @@ def check_conflicts(profile: Profile) -> None:
     cluster = profile.cluster
     user = profile.user
     authority = cluster.certificate_authority, cluster.certificate_authority_data
-    pairs = {
+    exclusive_pairs = {
         "certificate-authority and certificate-authority-data": authority,
         "a certificate authority and insecure-skip-tls-verify": (any(authority), cluster.insecure_skip_tls_verify),
         "client-certificate and client-certificate-data": (user.client_certificate, user.client_certificate_data),
@@ -42,7 +46,7 @@ def check_conflicts(profile: Profile) -> None:
         "a token and a password": (user.token or user.token_file, user.username or user.password),
         "exec and auth-provider": (user.plugin, user.auth_provider),
     }
-    for names, values in pairs.items():
+    for names, values in exclusive_pairs.items():
         if all(values):
             raise LoginError(f"it has both {names}; remove one")
     if (user.as_uid or user.as_groups or user.as_user_extra) and not user.as_user:
@@ -61,12 +65,17 @@ def obtain_credentials(profile: Profile) -> Credentials:
     cluster = profile.cluster
     user = profile.user
     certificate = _content(user.client_certificate) or user.client_certificate_data
-    authority = cluster.certificate_authority
+    authority = cluster.certificate_authority_data or None
+    if cluster.certificate_authority:
+        authority = _content(cluster.certificate_authority)
+    key = b""
+    if certificate:
+        key = _content(user.client_key) or user.client_key_data
     tls = TlsSettings(
-        authority=_content(authority) if authority else cluster.certificate_authority_data or None,
+        authority=authority,
         is_insecure=cluster.insecure_skip_tls_verify,
         certificate=certificate,
-        key=certificate and (_content(user.client_key) or user.client_key_data),
+        key=key,
     )
     if user.username:
         return Credentials(authorization=basic(user.username, user.password), tls=tls)
@@ -83,10 +92,11 @@ def obtain_credentials(profile: Profile) -> Credentials:
         token = issued.token
         expiry = issued.expiration_timestamp
         expires_at = expiry.timestamp() if expiry else math.inf
-    return Credentials(authorization=token and f"Bearer {token}", tls=tls, expires_at=expires_at)
+    return Credentials(authorization=f"Bearer {token}" if token else "", tls=tls, expires_at=expires_at)
 
 
 def _file_token(user: UserEntry) -> str:
+    """Return the token in ``tokenFile``. If that is empty or cannot be read, the field ``token`` takes its place."""
     try:
         token = _content(user.token_file).decode(errors="replace").strip() or user.token
     except LoginError:

@@ -35,6 +35,7 @@ class Profile:
     """The kubeconfigs as absolute paths, in the form of ``KUBECONFIG``."""
     user_name: str = ""
     user_file: Path = Path()
+    """The kubeconfig that has the user's entry."""
 
 
 class _TextDatesLoader(yaml.SafeLoader):
@@ -55,7 +56,8 @@ def read_document(file: Path) -> Any:
         raise LoginError(f"cannot read {file}: {error.strerror}") from error
     except (yaml.YAMLError, ValueError) as error:  # its message quotes the file, which has credentials
         mark = getattr(error, "problem_mark", None)
-        raise LoginError(f"{file} is not YAML; correct {f'line {mark.line + 1}' if mark else 'it'}") from None
+        place = f"line {mark.line + 1}" if mark else "it"
+        raise LoginError(f"{file} is not YAML; correct {place}") from None
 
 
 def find_profile(kubeconfig: str | None, context: str | None, account: Path = SERVICE_ACCOUNT) -> Profile:
@@ -64,32 +66,37 @@ def find_profile(kubeconfig: str | None, context: str | None, account: Path = SE
     Raises:
         LoginError: If a file is not valid, or there is no such context. There is no default address.
     """
-    named = kubeconfig or os.environ.get("KUBECONFIG") or "~/.kube/config"
-    files = {file: Kubeconfig.parse(read_document(file), file) for file in _existing(named)}
-    contexts, clusters, users = (_merged(files, kind) for kind in ("contexts", "clusters", "users"))
-    context = context or next((each.current_context for each in files.values() if each.current_context), None)
-    if not (kubeconfig or context) and os.environ.get(HOST_VARIABLE):
+    path_list = kubeconfig or os.environ.get("KUBECONFIG") or "~/.kube/config"
+    files = {file: Kubeconfig.parse(read_document(file), file) for file in _existing(path_list)}
+    contexts = _merged(files, "contexts")
+    clusters = _merged(files, "clusters")
+    users = _merged(files, "users")
+    if not context:
+        context = next((content.current_context for content in files.values() if content.current_context), None)
+    is_in_pod = bool(os.environ.get(HOST_VARIABLE))
+    if is_in_pod and not kubeconfig and not context:
         return service_account(account)
     if not files:
-        raise LoginError(f"there is no kubeconfig {named}; name yours in KUBECONFIG")
+        raise LoginError(f"there is no kubeconfig {path_list}; name yours in KUBECONFIG")
     if context not in contexts:
         remedy = f"choose one of {', '.join(sorted(contexts))}" if contexts else "name yours in KUBECONFIG"
-        raise LoginError(
-            f"the kubeconfig {named} has no {f'context {context}' if context else 'current context'}; {remedy}"
-        )
-    chosen = contexts[context][1].context
+        missing = f"context {context}" if context else "current context"
+        raise LoginError(f"the kubeconfig {path_list} has no {missing}; {remedy}")
+    _, context_entry = contexts[context]
+    chosen = context_entry.context
     absent = (Path(), NamedEntry())
-    cluster = clusters.get(chosen.cluster, absent)[1].cluster
+    _, cluster_entry = clusters.get(chosen.cluster, absent)
+    cluster = cluster_entry.cluster
     if not cluster.server:
         raise LoginError(
-            f"the kubeconfig {named} has no server for cluster {chosen.cluster!r} of context {context}; add it"
+            f"the kubeconfig {path_list} has no server for cluster {chosen.cluster!r} of context {context}; add it"
         )
     if chosen.user and chosen.user not in users and cluster.server.startswith("https:"):
-        raise LoginError(f"the kubeconfig {named} lacks user {chosen.user!r} of context {context}; add it")
-    user_file, entry = users.get(chosen.user, absent)
+        raise LoginError(f"the kubeconfig {path_list} lacks user {chosen.user!r} of context {context}; add it")
+    user_file, user_entry = users.get(chosen.user, absent)
     return Profile(
         cluster=cluster,
-        user=entry.user,
+        user=user_entry.user,
         namespace=chosen.namespace or _default_namespace(account),
         context=context,
         files=os.pathsep.join(map(str, files)),
@@ -112,10 +119,13 @@ def service_account(folder: Path = SERVICE_ACCOUNT) -> Profile:
     )
 
 
-def _existing(named: str) -> list[Path]:
+def _existing(path_list: str) -> list[Path]:
     """Return the files of a list that exist. kubectl does not expand ``~``, so that is only the last resort."""
-    parts = [named] if os.path.isfile(named) else [*filter(None, named.split(os.pathsep))]  # noqa: PTH113 - never raises
-    existing = [*filter(_may_exist, parts)] or filter(_may_exist, map(os.path.expanduser, parts))
+    is_one_file = os.path.isfile(path_list)  # noqa: PTH113 - never raises
+    parts = [path_list] if is_one_file else [part for part in path_list.split(os.pathsep) if part]
+    existing = [part for part in parts if _may_exist(part)]
+    if not existing:
+        existing = [part for part in map(os.path.expanduser, parts) if _may_exist(part)]
     return [Path(part).absolute() for part in existing]
 
 
@@ -142,6 +152,7 @@ def _merged(files: Mapping[Path, Kubeconfig], kind: str) -> dict[str, tuple[Path
 def _default_namespace(account: Path) -> str:
     """Return the namespace of this pod, which also applies to a context without one."""
     with suppress(OSError):
-        if os.environ.get(HOST_VARIABLE) and os.environ.get(PORT_VARIABLE) and (account / "token").is_file():
+        is_in_pod = os.environ.get(HOST_VARIABLE) and os.environ.get(PORT_VARIABLE)
+        if is_in_pod and (account / "token").is_file():
             return os.environ.get("POD_NAMESPACE") or (account / "namespace").read_text("utf-8").strip() or "default"
     return "default"

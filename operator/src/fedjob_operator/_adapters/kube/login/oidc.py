@@ -30,6 +30,7 @@ from fedjob_protocol._storage.durable import replacing
 EARLY_SECONDS: Final = 10
 """Time before its expiry at which a token is renewed."""
 ISSUER_SECONDS: Final = 30
+"""Timeout of a request to the issuer."""
 
 
 def provided_token(provider: Provider, profile: Profile) -> tuple[str, float]:
@@ -53,8 +54,9 @@ def provided_token(provider: Provider, profile: Profile) -> tuple[str, float]:
 
 def _renewal_time(token: str) -> float:
     try:
-        _, claims, _ = token.split(".")
-        return float(json.loads(urlsafe_b64decode(claims + "==")).get("exp", 0)) - EARLY_SECONDS
+        _header, payload, _signature = token.split(".")
+        claims = json.loads(urlsafe_b64decode(payload + "=="))  # a JSON Web Token omits the padding
+        return float(claims.get("exp", 0)) - EARLY_SECONDS
     except (ValueError, TypeError, AttributeError):
         raise LoginError("the id-token is not a JSON Web Token; log in again") from None
 
@@ -80,23 +82,24 @@ def _renew_stored(settings: Mapping[str, str], profile: Profile) -> dict[str, st
 
 
 def _refresh(settings: Mapping[str, str]) -> dict[str, str]:
+    """Look up the issuer's token endpoint, and exchange the refresh token there for new tokens."""
     form = {"grant_type": "refresh_token", "refresh_token": settings["refresh-token"]}
     client = {"client_id": settings["client-id"], "client_secret": settings.get("client-secret", "")}
-    answer = _ask(settings, "GET", settings["idp-issuer-url"].rstrip("/") + "/.well-known/openid-configuration")
+    answer = _ask_issuer(settings, "GET", settings["idp-issuer-url"].rstrip("/") + "/.well-known/openid-configuration")
     if answer.status == HTTPStatus.OK:
         url = answer.json()["token_endpoint"]
-        headers = {"Authorization": basic(*map(quote_plus, client.values()))}
-        answer = _ask(settings, "POST", url, fields=form, headers=headers, encode_multipart=False)
+        headers = {"Authorization": basic(quote_plus(client["client_id"]), quote_plus(client["client_secret"]))}
+        answer = _ask_issuer(settings, "POST", url, fields=form, headers=headers, encode_multipart=False)
         if answer.status != HTTPStatus.OK:  # some issuers expect the client in the form
             form |= {name: value for name, value in client.items() if value}
-            answer = _ask(settings, "POST", url, fields=form, encode_multipart=False)
+            answer = _ask_issuer(settings, "POST", url, fields=form, encode_multipart=False)
     if answer.status != HTTPStatus.OK:
         raise ValueError(f"{settings['idp-issuer-url']} answers with status {answer.status}")
     tokens = answer.json()
     return {"id-token": tokens["id_token"], "refresh-token": tokens.get("refresh_token") or form["refresh_token"]}
 
 
-def _ask(settings: Mapping[str, str], method: str, url: str, **options: Any) -> urllib3.BaseHTTPResponse:
+def _ask_issuer(settings: Mapping[str, str], method: str, url: str, **options: Any) -> urllib3.BaseHTTPResponse:
     data = settings.get("idp-certificate-authority-data")
     file = settings.get("idp-certificate-authority")
     authority = None
@@ -104,5 +107,6 @@ def _ask(settings: Mapping[str, str], method: str, url: str, **options: Any) -> 
         authority = b64decode(data)
     elif file:
         authority = Path(file).read_bytes()
-    with open_pool(TlsSettings(authority=authority).context(), proxy_for(url, "", os.environ)) as pool:
+    tls = TlsSettings(authority=authority).context()
+    with open_pool(tls, proxy_for(url, configured="", environment=os.environ)) as pool:
         return pool.request(method, url, timeout=ISSUER_SECONDS, redirect=method == "GET", **options)

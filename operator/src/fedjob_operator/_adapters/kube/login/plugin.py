@@ -43,6 +43,8 @@ class _ExecCredential(CamelSection):
 
 
 class _Kuberc(CamelSection):
+    """The settings for plugins in kubectl's file of preferences, ``kuberc``."""
+
     credential_plugin_policy: Literal["AllowAll", "DenyAll", "Allowlist"] = "AllowAll"
     credential_plugin_allowlist: tuple[dict[str, str], ...] = ()
 
@@ -59,7 +61,8 @@ def run_plugin(plugin: Plugin, profile: Profile, authority: bytes | None) -> Iss
         spec: dict[str, Any] = {"interactive": _is_interactive(plugin)}
         if plugin.provide_cluster_info:
             spec["cluster"] = _cluster_info(profile.cluster, authority)
-        return _issued(_output(plugin, profile.user_file.parent, spec), plugin.api_version)
+        output = _output(plugin, profile.user_file.parent, spec)
+        return _parse_output(output, plugin.api_version)
     except (LoginError, OSError, ValueError) as error:
         message = f"{plugin.command}, which the kubeconfig names, failed: {error}"
         raise LoginError(message, remedy=plugin.install_hint) from error
@@ -78,14 +81,14 @@ def _cluster_info(cluster: ClusterEntry, authority: bytes | None) -> dict[str, A
     info = cluster.model_dump(by_alias=True, exclude_defaults=True, exclude={"certificate_authority", "extensions"})
     if authority:
         info["certificate-authority-data"] = b64encode(authority).decode()
-    return info | {
-        "config": next((entry.extension for entry in cluster.extensions if entry.name == f"{GROUP}/exec"), None)
-    }
+    plugin_config = next((entry.extension for entry in cluster.extensions if entry.name == f"{GROUP}/exec"), None)
+    return info | {"config": plugin_config}
 
 
-def _output(plugin: Plugin, home: Path, spec: dict[str, Any]) -> bytes:
+def _output(plugin: Plugin, kubeconfig_folder: Path, spec: dict[str, Any]) -> bytes:
+    """Run the plugin with the ``spec`` of an ``ExecCredential`` as its request, and return what it prints."""
     has_folder = "/" in plugin.command or os.sep in plugin.command
-    program = shutil.which(str(home / plugin.command) if has_folder else plugin.command)
+    program = shutil.which(str(kubeconfig_folder / plugin.command) if has_folder else plugin.command)
     if program is None:
         raise LoginError("there is no such program; install it")
     _check_allowed(program)
@@ -99,7 +102,7 @@ def _output(plugin: Plugin, home: Path, spec: dict[str, Any]) -> bytes:
                     **{variable.name: variable.value for variable in plugin.env},
                     "KUBERNETES_EXEC_INFO": request,
                 },
-                cwd=_working_folder(plugin, home),
+                cwd=_working_folder(plugin, kubeconfig_folder),
                 stdin=None if spec["interactive"] else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=errors,
@@ -113,19 +116,28 @@ def _output(plugin: Plugin, home: Path, spec: dict[str, Any]) -> bytes:
     return done.stdout
 
 
-def _working_folder(plugin: Plugin, home: Path) -> Path | None:
-    """Stay in the current folder, as kubectl does, unless the arguments name files only beside the kubeconfig.
+def _working_folder(plugin: Plugin, kubeconfig_folder: Path) -> Path | None:
+    """Return the folder in which a plugin runs; ``None`` for the current one, which kubectl uses.
 
-    Release 0.2.0 ran every plugin there.
+    Release 0.2.0 ran every plugin in the kubeconfig's folder. That folder is still used if the arguments name a file
+    in it, and none in the current folder.
     """
-    words = [word for word in " ".join(plugin.args).replace("=", " ").split() if not Path(word).is_absolute()]
-    here, there = (any(map(os.path.isfile, (folder / word for word in words))) for folder in (Path(), home))
-    return home if there and not here else None
+    words = " ".join(plugin.args).replace("=", " ").split()
+    relative_paths = [word for word in words if not Path(word).is_absolute()]
+
+    def names_file_in(folder: Path) -> bool:
+        return any(os.path.isfile(folder / path) for path in relative_paths)  # noqa: PTH113 - never raises
+
+    return kubeconfig_folder if names_file_in(kubeconfig_folder) and not names_file_in(Path()) else None
 
 
 @contextmanager
 def _relayed_errors() -> Iterator[tuple[int | None, deque[str]]]:
-    """Yield the plugin's standard error and its last lines. A login link must show at once, also in a notebook."""
+    """Yield the descriptor for the plugin's standard error, and its last lines for an error message.
+
+    A login link must show at once. At a terminal, the plugin inherits ours (``None``). Elsewhere, as in a notebook, a
+    thread copies each line to ``sys.stderr``.
+    """
     lines = deque[str](maxlen=5)
     if sys.stderr is None or sys.stderr.isatty():
         yield None, lines
@@ -150,7 +162,8 @@ def _relayed_errors() -> Iterator[tuple[int | None, deque[str]]]:
 def _check_allowed(program: str) -> None:
     """Apply the policy for plugins in kubectl's preferences."""
     file = os.environ.get("KUBERC") or os.path.expanduser("~/.kube/kuberc")  # noqa: PTH111 - works without a home
-    if file == "off" or os.environ.get("KUBECTL_KUBERC") == "false" or not os.path.isfile(file):  # noqa: PTH113 - never raises
+    is_disabled = file == "off" or os.environ.get("KUBECTL_KUBERC") == "false"
+    if is_disabled or not os.path.isfile(file):  # noqa: PTH113 - never raises
         return
     settings = _Kuberc.parse(read_document(Path(file)), file)
     policy = settings.credential_plugin_policy
@@ -160,7 +173,7 @@ def _check_allowed(program: str) -> None:
         raise LoginError(f"credentialPluginPolicy in {file} does not allow it")
 
 
-def _issued(output: bytes, version: str) -> Issued:
+def _parse_output(output: bytes, version: str) -> Issued:
     try:
         answer = _ExecCredential.parse(json.loads(output), "its output")
     except ValueError:
@@ -168,8 +181,9 @@ def _issued(output: bytes, version: str) -> Issued:
     issued = answer.status
     if answer.api_version != version:
         raise LoginError(f"it answers in {answer.api_version}, but the kubeconfig has {version}; update one of them")
-    if bool(issued.client_certificate_data) != bool(issued.client_key_data) or not (
-        issued.token or issued.client_key_data
-    ):
+    has_certificate = bool(issued.client_certificate_data)
+    has_key = bool(issued.client_key_data)
+    is_empty = not issued.token and not has_key
+    if is_empty or has_certificate != has_key:
         raise LoginError("expected a token, or a certificate with its key")
     return issued

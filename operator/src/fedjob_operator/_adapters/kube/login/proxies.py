@@ -33,7 +33,8 @@ class Proxy:
     def url(self) -> str:
         """The address without user and password, so that messages may contain it."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{'socks5h' if self.is_socks else self.scheme}://{host}:{self.port}"
+        scheme = "socks5h" if self.is_socks else self.scheme  # with the h, the proxy resolves the name
+        return f"{scheme}://{host}:{self.port}"
 
     @property
     def headers(self) -> dict[str, str]:
@@ -65,22 +66,28 @@ def proxy_for(server: str, configured: str, environment: Mapping[str, str]) -> P
     host = parts.hostname or ""
     port = parts.port or PORTS[parts.scheme]
     variable = f"{parts.scheme.upper()}_PROXY"
-    address, exempt = (environment.get(name) or environment.get(name.lower(), "") for name in (variable, "NO_PROXY"))
-    if not address or is_loopback(host) or any(_covers(rule.strip(), host, port) for rule in exempt.lower().split(",")):
+    address = environment.get(variable) or environment.get(variable.lower(), "")
+    if not address or is_loopback(host):
+        return None
+    exemptions = environment.get("NO_PROXY") or environment.get("no_proxy", "")
+    if any(_covers(entry.strip(), host, port) for entry in exemptions.lower().split(",")):
         return None
     return _parse(address if "://" in address else f"http://{address}", variable)
 
 
 def _covers(entry: str, host: str, port: int) -> bool:
     """Return whether an entry of ``NO_PROXY`` applies. With a dot in front, a domain means only its subdomains."""
-    if entry in {"", "*"}:
-        return bool(entry)
-    if with_port := re.fullmatch(rf"(\[.+\]|[^:]+):{port}", entry):
+    if not entry:
+        return False
+    if entry == "*":
+        return True
+    if with_port := re.fullmatch(rf"(\[.+\]|[^:]+):{port}", entry):  # [IPv6]:PORT or HOST:PORT
         entry = with_port[1].strip("[]")
     try:
         address = ip_address(host)
-    except ValueError:
-        return host == entry or host.endswith("." + re.sub(r"^\*?\.", "", entry))
+    except ValueError:  # the host is a name
+        domain = re.sub(r"^\*?\.", "", entry)  # example.org for .example.org and *.example.org
+        return host == entry or host.endswith(f".{domain}")
     with suppress(ValueError):
         return address in ip_network(entry, strict=False)
     return False
@@ -90,10 +97,10 @@ def _parse(address: str, origin: str) -> Proxy:
     with suppress(ValueError):
         parts = urlsplit(address)
         # After an unescaped / ? or # in a password, the user would be taken for the host.
-        if parts.scheme in PORTS and parts.hostname and "@" not in parts.path + parts.query + parts.fragment:
-            user, password = (
-                unquote(part or "", errors="surrogateescape") for part in (parts.username, parts.password)
-            )
+        is_misread = "@" in parts.path + parts.query + parts.fragment
+        if parts.scheme in PORTS and parts.hostname and not is_misread:
+            user = unquote(parts.username or "", errors="surrogateescape")
+            password = unquote(parts.password or "", errors="surrogateescape")
             port = parts.port or PORTS[parts.scheme]
             return Proxy(scheme=parts.scheme, host=parts.hostname, port=port, user=user, password=password)
     raise LoginError(

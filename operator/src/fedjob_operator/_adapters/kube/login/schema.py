@@ -10,7 +10,7 @@ from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._api.problems import path_of
 
 File = Annotated[Path, AfterValidator(lambda path, info: info.context.parent / path)]
-"""A path that is relative to the kubeconfig which names it."""
+"""A path that is relative to the kubeconfig which names it. `Section.parse` passes that file as ``info.context``."""
 
 
 class Section(BaseModel):
@@ -20,10 +20,10 @@ class Section(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _drop_empty(cls, given: Any) -> Any:
-        return (
-            {key: item for key, item in given.items() if item not in (None, "")} if isinstance(given, dict) else given
-        )
+    def _drop_empty(cls, document: Any) -> Any:
+        if not isinstance(document, dict):
+            return document
+        return {key: value for key, value in document.items() if value not in (None, "")}
 
     @classmethod
     def parse(cls, document: Any, origin: Path | str) -> Self:
@@ -33,7 +33,8 @@ class Section(BaseModel):
         except ValidationError as error:
             first = error.errors()[0]
             problem = "expected a mapping" if first["type"] == "model_type" else first["msg"]
-            raise LoginError(": ".join(filter(None, (str(origin), path_of(first["loc"]), problem)))) from None
+            parts = (str(origin), path_of(first["loc"]), problem)
+            raise LoginError(": ".join(part for part in parts if part)) from None
 
 
 class CamelSection(Section):
@@ -116,7 +117,7 @@ class ContextEntry(Section):
 
 
 class NamedEntry(Section):
-    """An item of one of the three lists."""
+    """An item of ``clusters``, ``users`` or ``contexts``. It has a name, and the one section of its kind."""
 
     name: str = ""
     cluster: ClusterEntry = ClusterEntry.model_construct()

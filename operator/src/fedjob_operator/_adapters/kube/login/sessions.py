@@ -39,13 +39,14 @@ def authenticated_session(
 async def _send(
     authenticator: Authenticator, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
+    """Send a request with the current ticket, as a middleware. No other server than the API server may get that."""
     server = URL(authenticator.server)
     url = request.url
-    if (url.scheme, url.host, url.port) != (server.scheme, server.host, server.port):  # it would get the credentials
+    if (url.scheme, url.host, url.port) != (server.scheme, server.host, server.port):
         raise aiohttp.ClientConnectionError(f"{url.origin()} is not the API server; a redirect there is not followed")
     try:
         ticket = await valid_ticket(authenticator)
-        _prepare(request, authenticator, ticket)
+        _add_ticket_and_proxy(request, authenticator, ticket)
         response = await handler(request)
     except (
         LoginError,
@@ -62,7 +63,7 @@ async def _send(
     return response
 
 
-def _prepare(request: aiohttp.ClientRequest, authenticator: Authenticator, ticket: Ticket) -> None:
+def _add_ticket_and_proxy(request: aiohttp.ClientRequest, authenticator: Authenticator, ticket: Ticket) -> None:
     for name, _ in ticket.headers:
         request.headers.popall(name, None)
     request.headers.extend(ticket.headers)

@@ -22,7 +22,9 @@ class _NamedContext(ssl.SSLContext):
 
     @override
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        return super().wrap_bio(*arguments, **options | ({"server_hostname": self.name} if self.name else {}))
+        if self.name:
+            options["server_hostname"] = self.name
+        return super().wrap_bio(*arguments, **options)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +41,8 @@ class TlsSettings:
         """Return a context; ``socks_name`` is the name to verify behind a SOCKS proxy."""
         context = _NamedContext(ssl.PROTOCOL_TLS_CLIENT)
         context.name = socks_name
-        # An intermediate authority needs no root. Without Python's strict mode, none needs key usage or identifiers.
+        # PARTIAL_CHAIN trusts an intermediate authority without its root. VERIFY_X509_STRICT is left out, since it
+        # would refuse authorities that lack the extensions for key usage and key identifiers.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
         context.hostname_checks_common_name = False
         if self.is_insecure:
@@ -48,12 +51,12 @@ class TlsSettings:
         elif self.authority is None:
             context.load_default_certs()
         else:
-            _trust(context, self.authority)
+            _load_authorities(context, self.authority)
         if self.certificate:
-            self._identify(context)
+            self._load_client_certificate(context)
         return context
 
-    def _identify(self, context: ssl.SSLContext) -> None:
+    def _load_client_certificate(self, context: ssl.SSLContext) -> None:
         with tempfile.TemporaryDirectory(prefix="fedjob-") as folder:  # ssl reads keys only from files
             certificate = Path(folder, "certificate")
             key = Path(folder, "key")
@@ -65,7 +68,7 @@ class TlsSettings:
                 raise LoginError(f"expected a client certificate and its unencrypted key in PEM: {error}") from error
 
 
-def _trust(context: ssl.SSLContext, bundle: bytes) -> None:
+def _load_authorities(context: ssl.SSLContext, bundle: bytes) -> None:
     for block in _CERTIFICATE.findall(bundle):
         with suppress(ssl.SSLError):  # kubectl skips a damaged one, too
             context.load_verify_locations(cadata=block.decode())
