@@ -11,18 +11,23 @@ from fedjob_client.errors import TrainerError
 
 @dataclass(slots=True)
 class StepSize:
-    """Follows a parameter whose gradient is always 1. The distance is |a| of FedNova, times the learning rate."""
+    """Follows a parameter whose gradient is always 1. In FedNova's paper, its distance is the rate times ‖a‖₁."""
 
     distance: float = 0.0
     velocity: float | None = None
+    """The momentum buffer; ``None`` before the first step with momentum."""
 
     def step(self, rate: float, momentum: float, dampening: float = 0.0, *, nesterov: bool = False) -> None:
         """Take a step by the rule of ``torch.optim.SGD``, which the built-in optimizer shares."""
         if not momentum:
             self.distance += rate
             return
-        self.velocity = 1.0 if self.velocity is None else momentum * self.velocity + 1 - dampening
-        self.distance += rate * (1 + momentum * self.velocity if nesterov else self.velocity)
+        if self.velocity is None:
+            self.velocity = 1.0
+        else:
+            self.velocity = momentum * self.velocity + 1 - dampening
+        direction = 1 + momentum * self.velocity if nesterov else self.velocity
+        self.distance += rate * direction
 
 
 def needs_sgd(problem: str, remedy: str) -> TrainerError:

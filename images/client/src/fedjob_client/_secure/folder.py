@@ -6,6 +6,9 @@
   ``Update 3 sha256:...``, which is on the disk before the party reveals anything.
 - Its last update, since a later attempt needs the same bits to match the seal. That file is a line of JSON, followed
   by the integers.
+
+A stored update is reused only if two digests still match. Its *context* covers the job, the round and their settings.
+Its *terms* cover the site's list of peers, its trainer and its data settings.
 """
 
 import os
@@ -83,6 +86,7 @@ class PartyFolder:
         self._seals_file = path / "seals"
         self._update_file = update_file
         self._kept_context: str | None = None
+        """The context of the update in the file, if this process has written it."""
 
     def check_seal(self, purpose: str, number: int, seal: str) -> None:
         """Raise `SealError` if this party has revealed under another seal."""
@@ -125,7 +129,7 @@ class PartyFolder:
         self._kept_context = given.context
 
     def may_have(self, context: str) -> bool:
-        """Return whether `update` has to be asked: not if this process has stored the input of another context."""
+        """Return whether the file may hold an update of this context, so that reading it is worthwhile."""
         return self._kept_context in (None, context)
 
     def update(self, context: str, terms: str | None) -> Input | None:
@@ -153,7 +157,7 @@ class PartyFolder:
 
     @cached_property
     def _seals(self) -> dict[str, str]:
-        """The seals by purpose and round. Nothing was revealed under a last line that has no end."""
+        """The seals by purpose and round. A last line that a crash has cut off is ignored: no seed followed it."""
         if not self._seals_file.exists():
             return {}
         text = self._seals_file.read_bytes().decode(errors="replace")

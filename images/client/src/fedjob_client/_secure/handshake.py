@@ -4,6 +4,9 @@ This process is one *party* of the sum. It first signs a statement with a fresh 
 the *roster* of all statements, for which the party masks its input (`accept`). Once all masked inputs have arrived, the
 party gives out the seed that removes its self mask (`reveal`). `Party` enforces the rules of these steps; this module
 runs it in a thread, turns its refusals into answers, and describes the protection for the audit log.
+
+The *self mask* is the one mask of a party that does not cancel in the sum. The *seal* is a digest of the roster's
+parties and inputs. A party stores it before it reveals, so that it never helps to unmask a second sum of that round.
 """
 
 import asyncio
@@ -35,7 +38,7 @@ class Handshake:
         self.proofs: dict[str, Proof] = {}
         """For the audit log: the protection of the last masked answer or seed, by the public key of its attempt."""
         self.old_aggregator: str | None = None
-        """Boot id of an aggregator that has refused the reports of trainings."""
+        """The boot id of an aggregator whose release is too old to take the reports of trainings with a statement."""
         self._compared_code: dict[str, list[str]] = {}
         self.worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
 
@@ -45,9 +48,10 @@ class Handshake:
 
     async def accept(self, task: RosterTask, upload: Callable[[Session, Destination], None]) -> PartyView:
         """Check a roster. With a destination, call ``upload``; otherwise the masked input is in the answer."""
-        session = await self._step(task.sum, partial(self.job.party.accept, task.sum, task.roster))
-        if isinstance(session, PartyView):
-            return session
+        outcome = await self._step(task.sum, partial(self.job.party.accept, task.sum, task.roster))
+        if isinstance(outcome, PartyView):  # the party has refused
+            return outcome
+        session = outcome
         self._warn_of_code(session.code)
         view = PartyView(sum=task.sum, ready=session.ready, blank=session.input.blank, is_masked=True)
         if task.destination is not None:
@@ -59,20 +63,21 @@ class Handshake:
 
     async def reveal(self, task: RevealTask) -> PartyView:
         """Return the seed of the self mask, once the seal is durable."""
-        session = await self._step(task.sum, partial(self.job.party.reveal, task.sum, task.seal))
-        if isinstance(session, PartyView):
-            return session
+        outcome = await self._step(task.sum, partial(self.job.party.reveal, task.sum, task.seal))
+        if isinstance(outcome, PartyView):  # the party has refused
+            return outcome
+        session = outcome
         self.proofs = {session.ready.key: proof_of_sum(session)}
         return PartyView(sum=task.sum, ready=session.ready, is_masked=True, seed=session.seed.hex())
 
-    def _warn_of_code(self, sites: dict[str, list[str]]) -> None:
-        """Warn once if the site's peers have signed other code than this site, or none."""
-        if not sites or sites == self._compared_code:
+    def _warn_of_code(self, sites_by_verdict: dict[str, list[str]]) -> None:
+        """Warn once if the site's peers have signed ``other`` code than this site, or none (``unknown``)."""
+        if not sites_by_verdict or sites_by_verdict == self._compared_code:
             return
-        self._compared_code = sites
-        if others := ", ".join(sites.get("other", ())):
+        self._compared_code = sites_by_verdict
+        if others := ", ".join(sites_by_verdict.get("other", ())):
             _log.warning("the trainer's or algorithm's code at %s differs from this site's; agree on one", others)
-        if unknown := ", ".join(sites.get("unknown", ())):
+        if unknown := ", ".join(sites_by_verdict.get("unknown", ())):
             _log.warning("the code at %s is not signed, so it is not compared; ask them to upgrade", unknown)
 
     async def _step(self, name: SumName, step: Callable[[], Session]) -> Session | PartyView:

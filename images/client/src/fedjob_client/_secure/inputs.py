@@ -34,10 +34,11 @@ class Input:
     form: Literal["array", "wide", "metrics"]
     data: bytes = field(repr=False)
     terms: str | None = None
-    """The digest of the site's rule and data settings when this was computed. A server can change the latter."""
+    """The digest of the site's list of peers and of its data settings, which a server can change between attempts."""
     names: tuple[str, ...] = ()
     """The names that this party announces, for the form ``metrics``."""
     spending: Spending | None = None
+    """The budget of differential privacy that has been used."""
     weights: SumRule | None = None
     """Set if the values are multiplied by weights."""
     blank: SiteSummary | None = None
@@ -52,8 +53,8 @@ class Input:
     @property
     def parts(self) -> tuple[bytes, bytes]:
         """The integers of 64 bits, and those of 256 bits, of the input to a round."""
-        end = len(self.data) - self.wide_bytes if self.form == "array" else 0
-        return self.data[:end], self.data[end:]
+        array_bytes = len(self.data) - self.wide_bytes if self.form == "array" else 0
+        return self.data[:array_bytes], self.data[array_bytes:]
 
     def masked(self, masks: Masks, roster: Sequence[Ready]) -> memoryview:
         """Return the bytes to send."""

@@ -4,6 +4,9 @@
 Masks hide an update only while the server does not know the peers' updates, so the server must not give the peers
 another task. Each party therefore signs two digests. The *context* covers the job, round and settings. The *terms*
 cover trainer and data settings, at sites with a *rule*: ``require.secureAggregation``, which lists their peers' keys.
+
+A *member* is a client that a site runs. In a federation, its *mandate* records the analysis that the site has approved.
+A party's *seals* record the sums that it has helped to unmask.
 """
 
 import os
@@ -46,18 +49,21 @@ class SecureJob:
     @property
     def indices(self) -> range:
         """The party's clients."""
-        return range(self.config.index, self.config.index + (self.config.hosts or 1))
+        client_count = self.config.hosts or 1
+        return range(self.config.index, self.config.index + client_count)
 
     def context(self, purpose: str, number: int, *task: object) -> str:
         """Return the digest of all that the parties of a sum must agree on."""
         config = self.config
-        job = config.job_uid, config.seed, config.model, config.algorithm or config.newton, config.privacy
+        algorithm = config.algorithm or config.newton  # Newton's method has a field of its own
+        job = (config.job_uid, config.seed, config.model, algorithm, config.privacy)
         return digest_of("context", *job, purpose, number, *task)
 
     def seed(self, number: int, client: int) -> int:
         """Return the seed of a client's training; for a site with a rule, that of its place in the rule's list.
 
-        The server assigns indices. With another one for one site, it would learn the difference of two of its updates.
+        The server assigns the indices. If the seed followed from the index, the server could repeat a round with
+        another index for one site, and the two sums would differ only by the difference of that site's updates.
         """
         rule = self.site.require.secure_aggregation
         if rule is not None:
@@ -65,9 +71,9 @@ class SecureJob:
         return training_seed(seed=self.config.seed, round_number=number, index=client)
 
     def terms(self, wanted: tuple[str, ...] | None = None) -> str | None:
-        """Return the digest that keeps a server from giving a site's peers known data; ``None`` without a rule.
+        """Return the digest of the trainer and data settings, in which the listed sites agree; ``None`` without a rule.
 
-        It covers the order of the features: the one that a task wants, or else the trainer's.
+        It also covers the order of the features: the one that a task has ``wanted``, or else the trainer's.
         """
         rule = self.site.require.secure_aggregation
         if rule is None:
@@ -120,9 +126,10 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     root = settings.state_dir
     if root is None:
         raise RefusedError("secureAggregation: it needs a state folder; start the client with --state-dir")
-    if settings.server_urls and config.hosts is not None:  # its update would be in the sum once for each client
+    is_member = bool(settings.server_urls)
+    if is_member and config.hosts is not None:  # its update would be in the sum once for each client
         raise RefusedError("secureAggregation: a member is one client; the job must not set hosts")
-    if settings.server_urls:
+    if is_member:
         folder = _member_folder(root, config, settings.site)
         identity = site_identity(root)
     else:
@@ -137,7 +144,7 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
 
 def _member_folder(root: Path, config: ClientConfig, site: SitePolicy) -> PartyFolder:
     """Return the files of a client at a site. It has one list of seals, whatever index the server gives it."""
-    # No job's uid leads to a folder of this form: a server can get those of jobs deleted, by sending further ones.
+    # The seals lie apart from the job's own folder, since a server can get that deleted by sending further jobs.
     seals = root / "_seals" / f"job-{config.job_uid}"
     mandate = mandate_of(site)
     state = root / state_name(mandate.analysis.config) if mandate else root

@@ -3,6 +3,9 @@
 Without secure aggregation, a process returns each client's answer when the operator polls. Here it adds the answers up
 to its *input*, and returns only a signed statement that it is ready. The input leaves later, masked, in the response to
 the operator's list of all parties (the *roster*).
+
+A client's *contribution* has integers by name, its number of examples, and for a table its declared columns (the
+*schema*). The *terms* are a digest of the site's trainer and data settings, which the parties compare.
 """
 
 import json
@@ -59,9 +62,11 @@ class MaskedReply(Replies):
             for client in self._contributions:
                 self.fail(client, total)
             return
-        if self.input is None or self.input != total:  # the party keeps its keys for the same object
+        # The party draws new keys for each new input object, so an equal total must not replace the old one.
+        if self.input is None or self.input != total:
             self.input = total
-        self._party = PartyView(sum=name, ready=await self._handshake.ready(name, self.input), blank=total.blank)
+        statement = await self._handshake.ready(name, self.input)
+        self._party = PartyView(sum=name, ready=statement, blank=total.blank)
         await super().send(seconds)
 
     @override
@@ -77,14 +82,16 @@ class MaskedReply(Replies):
         schemas = {client: contribution.get(SCHEMA) for client, contribution in contributions.items()}
         state = replace(self.task.inquiry, schemas=schemas)
         try:
-            context = self._handshake.job.context(self.task.purpose, self.task.round, *statistic.agreed(state))
+            agreed_values = statistic.agreed(state)  # it raises if the clients' sums cannot be added
+            context = self._handshake.job.context(self.task.purpose, self.task.round, *agreed_values)
         except AlgorithmError as error:
             return TrainerFailed(reason=Reason.TABLE_MISMATCH, message=str(error))
 
         sums = added(_summands(contribution) for contribution in contributions.values())
         all_names = {name for contribution in contributions.values() for name in contribution}
-        announced = statistic.announced(all_names)
-        if announced is None:  # all parties know the order of the sums already
+        announced_names = statistic.announced(all_names)
+        has_fixed_layout = announced_names is None  # otherwise the order of the sums follows from the roster
+        if has_fixed_layout:
             data = wide_bytes(sums.get(name, 0) for name in statistic.layout(state))
         else:
             data = json.dumps(sums).encode()
@@ -92,9 +99,9 @@ class MaskedReply(Replies):
             context=context,
             terms=self._terms,
             examples={client: contribution[EXAMPLES] for client, contribution in contributions.items()},
-            form="wide" if announced is None else "metrics",
+            form="wide" if has_fixed_layout else "metrics",
             data=data,
-            names=announced or (),
+            names=announced_names or (),
             blank=next(iter(schemas.values())),
             layout=lambda roster: statistic.layout(replace(state, roster=roster)),
         )
@@ -103,5 +110,6 @@ class MaskedReply(Replies):
 def _summands(contribution: Mapping[str, Any]) -> dict[str, int]:
     """Return the integers of a contribution that go into the sum."""
     names = contribution.keys() - {EXAMPLES, SCHEMA}
-    # A name with None is only announced. In the input, it would break a seal of an earlier release.
+    # A name with the value None is announced, but not summed. Earlier releases lack it in their inputs, and after an
+    # upgrade a party has to repeat its input bit for bit.
     return {name: contribution[name] for name in names if contribution[name] is not None}

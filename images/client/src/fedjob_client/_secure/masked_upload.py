@@ -4,6 +4,9 @@ The runner of the round passes each client's update to `MaskedUpload.add`; their
 `send` is then due twice. First it announces that the input is ready. After the operator has sent the *roster* of all
 ready parties, it uploads the input under the masks for that roster. If a party drops out, the next attempt masks the
 same input anew, so nothing is trained again.
+
+An input is reused only if two digests match: the *context*, of job and round, and the *terms*, of the site's trainer
+and data settings. A client is *missing* while the input lacks its update.
 """
 
 import asyncio
@@ -66,7 +69,7 @@ class MaskedUpload(ToAggregator):
         return self._job.terms()
 
     def has_roster(self, session: Session, term: int) -> bool:
-        """Return whether it has taken this roster from this operator."""
+        """Return whether this roster has already come from the operator of this term, so that a request repeats it."""
         return self._session is session and self._target().term == term
 
     def take_roster(self, session: Session, task: StepTask) -> None:
@@ -97,7 +100,7 @@ class MaskedUpload(ToAggregator):
         if not folder.may_have(self._context):
             return None
         stored = await asyncio.to_thread(folder.update, self._context, self._job.terms(task.columns))
-        if stored is not None and stored.form == "array":
+        if stored is not None and stored.form == "array":  # such values are weighted, but the file does not say how
             return replace(stored, weights=task.sum_rule)
         return stored
 
@@ -107,6 +110,7 @@ class MaskedUpload(ToAggregator):
         self._missing = dict.fromkeys(client for client in clients if client not in included)
 
     async def _current_input(self) -> Input | None:
+        """Turn the running sum, if there is one, into the input, and return the input."""
         if self._sum is not None:
             self._input = await computed(self._sum.input, self._sum.size)
             self._sum = None
@@ -115,8 +119,10 @@ class MaskedUpload(ToAggregator):
     @override
     async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
         assert self.task.sum_rule is not None
-        if proof := proof_of(result):
-            self._job.note(self._about.task, self.task.round, None, 0, proof)
+        if noise_proof := proof_of(result):  # the audit log records the noise now, before anything is sent
+            refusal = None
+            sent_bytes = 0
+            self._job.note(self._about.task, self.task.round, refusal, sent_bytes, noise_proof)
         total = self._sum or UpdateSum(self._context, self.task.sum_rule, self._input)
         try:
             await computed(partial(total.add, client, result, terms), result.size)
@@ -138,10 +144,11 @@ class MaskedUpload(ToAggregator):
         if session is None:
             await self._announce(seconds)
         else:
-            masked = await computed(session.masked, len(session.input.data) * len(session.roster))
+            mask_bytes = len(session.input.data) * len(session.roster)
+            masked = await computed(session.masked, size=mask_bytes)  # in a thread, unless that is little
             about = replace(self._about, privacy=proof_of_sum(session))
             await self._transfer.upload_masked(self._target(), masked, seconds=seconds, about=about)
-            self._accepted(session.input.examples)
+            self._mark_accepted(session.input.examples)
         self._is_sent = True
 
     async def _announce(self, seconds: float) -> None:
@@ -156,7 +163,8 @@ class MaskedUpload(ToAggregator):
         report = ReadyReport(job_uid=task.job_uid, term=target.term, boot_id=target.boot_id, ready=ready)
         about = Outgoing(task="status", round=task.round)
         send = partial(self._transfer.report_ready, task.sum_url, seconds=seconds, about=about)
-        if self._handshake.old_aggregator == target.boot_id:
+        is_known_to_refuse_reports = self._handshake.old_aggregator == target.boot_id
+        if is_known_to_refuse_reports:
             await send(report)
             return
         try:

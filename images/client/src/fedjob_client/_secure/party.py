@@ -87,24 +87,28 @@ class Party:
 
     def _new_session(self, name: SumName, party_input: Input) -> Session:
         key = X25519PrivateKey.generate()
+        # The tag ties the seal to this input. It is keyed, so the server cannot test guesses against it.
+        description = digest_of("input", party_input.context, party_input.examples)
+        tag = self.identity.tag(description, party_input.data)
         unsigned = Ready(
             context=party_input.context,
             terms=party_input.terms,
             attempt=name.attempt,
             party=self._index,
             examples=dict(party_input.examples),
+            # A statistic announces the names of its sums here, and an update the fingerprints of its code.
             names=party_input.names or signed_code(party_input.reports.values()),
             spending=party_input.spending,
             identity=self.identity.public,
             key=key.public_key().public_bytes_raw().hex(),
-            tag=self.identity.tag(digest_of("input", party_input.context, party_input.examples), party_input.data),
-            signature="0" * 128,
+            tag=tag,
+            signature="0" * 128,  # a placeholder, which `signed` replaces
         )
         ready = self.identity.signed(unsigned)
         return Session(name=name, input=party_input, ready=ready, key=key, seed=secrets.token_bytes(32))
 
     def accept(self, name: SumName, roster: Roster) -> Session:
-        """Check a roster, and derive the masks. An update is stored before it can be sealed.
+        """Check a roster, and derive the masks. An update is stored now, since after its seal no other may be sent.
 
         Raises:
             Refusal: ``not-found``: this process has not begun the attempt.
@@ -116,7 +120,8 @@ class Party:
             if session.roster != roster:
                 raise RefusedError("secureAggregation: the roster is refused: this attempt has had another")
             return session
-        if any(entry.identity == self.identity.public and entry.key != session.ready.key for entry in roster):
+        own_entries = (entry for entry in roster if entry.identity == self.identity.public)
+        if any(entry.key != session.ready.key for entry in own_entries):
             raise Refusal(ErrorCode.NOT_FOUND, "the roster has a key of this party from before its restart")
         peers = self.check(roster, session.ready, session.input.weights)
         self.folder.check_seal(name.purpose, name.round, seal_of(roster))

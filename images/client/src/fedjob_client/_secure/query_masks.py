@@ -4,8 +4,8 @@
 A *party* is a client's process. It joins with a signed fresh key, and the first query brings the *roster* of all keys.
 
 No party may drop out, so masks between pairs are enough. Three rules keep an answer hidden. A key serves one roster. A
-mask follows from the number and the content of its query, and serves one answer. And the parties of a round are sealed
-before its first answer, so no total over other parties can be read.
+mask follows from the number and the content of its query, and serves one answer. And before its first answer, a party
+stores a digest of the round's parties (the *seal*) and then refuses any others, so no second total can be read.
 """
 
 import hashlib
@@ -31,7 +31,7 @@ from fedjob_protocol._privacy.secure_api import Ready, Roster, digest_of
 from fedjob_protocol._steps.api import StepTask
 
 PURPOSE: Final = "Queries"
-"""In the context and in the list of seals, beside those of `Purpose`."""
+"""The kind of these sums in a party's statement and list of seals, as ``Update`` is that of a round's sum."""
 
 _log = logging.getLogger(__name__)
 
@@ -61,17 +61,17 @@ class QueryMasks:
             terms=job.terms(task.columns),
             attempt=task.masked_attempt,
             party=job.config.index,
-            examples={client: int(has) for client, has in has_rows.items()},
+            examples={client: int(has_any) for client, has_any in has_rows.items()},
             identity=job.party.identity.public,
             key=self._key.public_key().public_bytes_raw().hex(),
             tag="0" * 64,  # there is no input yet
-            signature="0" * 128,
+            signature="0" * 128,  # a placeholder, which `signed` replaces
         )
         self.ready = job.party.identity.signed(ready)
         self.proof: Proof = {}
         """The protection of the answers, for the audit log."""
         self._roster: Roster = ()
-        self._pairs: Masks | None = None
+        self._pair_masks: Masks | None = None
         self._last_number = 0
 
     async def accept(self, roster: Roster) -> TrainerFailed | None:
@@ -89,31 +89,36 @@ class QueryMasks:
 
     def _accept(self, roster: Roster) -> None:
         assert self._task.sum_name is not None
-        named = self._task.queries.identities if self._task.queries else None
-        if self._roster not in ((), roster):
+        expected_identities = self._task.queries.identities if self._task.queries else None
+        if self._roster and self._roster != roster:
             raise _refused("this attempt has had another")
-        if not roster or {entry.party: entry.identity for entry in roster} != named:
+        identities = {entry.party: entry.identity for entry in roster}
+        if not roster or identities != expected_identities:
             raise _refused("it has other parties or keys than the operator has named")
         self._check(RosterTask(job_uid=self._task.job_uid, sum=self._task.sum_name, roster=roster))
-        peers = self._party.check(roster, self.ready, None)
-        pairs = self._party.masks(self._key, b"", roster)
+        peers = self._party.check(roster, self.ready, weights=None)
+        masks = self._party.masks(self._key, seed=b"", roster=roster)
+        _self_mask, *added_for_peers = masks.added  # only the masks between pairs are used
         parties = [(entry.identity, entry.examples) for entry in roster]
         seal = digest_of("parties", *parties)
         self._party.folder.keep_seal(PURPOSE, self._task.round, seal)
         self._roster = roster
-        self._pairs = Masks(added=pairs.added[1:], subtracted=pairs.subtracted)  # without the self mask
+        self._pair_masks = Masks(added=tuple(added_for_peers), subtracted=masks.subtracted)
         self.proof = {"masked": PURPOSE, "parties": len(roster), "seal": seal}
         if peers:
             self.proof["listed"] = [*peers]
 
     def apply(self, answer: Sums, number: int, query: bytes) -> None:
-        """Mask an answer with its final zero in place. ``query`` is as it has arrived."""
-        if self._pairs is None or number <= self._last_number:
+        """Mask an answer in place. ``query`` has the bytes that arrived.
+
+        The answer ends with an extra zero. If that is zero in the total too, the masks have cancelled.
+        """
+        if self._pair_masks is None or number <= self._last_number:
             raise RefusedError(f"secureAggregation: query {number} has no roster, or has been answered")
         self._last_number = number
         label = f"query/{number}/{hashlib.sha256(query).hexdigest()}"
-        added = tuple(derived(key, label) for key in self._pairs.added)
-        subtracted = tuple(derived(key, label) for key in self._pairs.subtracted)
+        added = tuple(derived(key, label) for key in self._pair_masks.added)
+        subtracted = tuple(derived(key, label) for key in self._pair_masks.subtracted)
         apply_masks([answer], Masks(added=added, subtracted=subtracted))
 
 

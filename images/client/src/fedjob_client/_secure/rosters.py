@@ -4,6 +4,9 @@ The *roster* lists the signed statement (`Ready`) of each party, and comes from 
 those of honest peers, so a party checks the roster before it sends anything. `check_roster` applies to every party. It
 cannot tell whether the server has invented the peers. `check_rule` can: it applies at a site whose *rule*,
 ``require.secureAggregation``, lists the keys of the other sites.
+
+Everywhere, ``own`` is this party's statement. A statement has the party's lasting public key as ``identity``, a fresh
+``key`` for this attempt, and two digests: the ``context`` of job and round, and the ``terms`` of trainer and data.
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,6 +21,7 @@ from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 
 MAX_NAMED = 5
+"""The most sites that a message names."""
 
 
 def check_roster(roster: Sequence[Ready], own: Ready, least: int) -> None:
@@ -26,7 +30,7 @@ def check_roster(roster: Sequence[Ready], own: Ready, least: int) -> None:
         raise RefusedError(f"secureAggregation: the roster is refused: {problem}")
 
 
-def _problem(roster: Sequence[Ready], own: Ready, least: int) -> str | None:
+def _problem(roster: Sequence[Ready], own: Ready, min_parties: int) -> str | None:
     if own not in roster:
         return "it lacks the entry that this party has signed"
     if any(first.party >= second.party for first, second in pairwise(roster)):
@@ -41,15 +45,15 @@ def _problem(roster: Sequence[Ready], own: Ready, least: int) -> str | None:
         if (peer.context, peer.attempt) != (own.context, own.attempt):
             return f"party {peer.party} has another job, model, attempt or other settings; use the same version"
     with_examples = sum(entry.has_examples for entry in roster)
-    if with_examples < least:
-        return f"it has {with_examples} parties with examples, but minParties is {least}"
+    if with_examples < min_parties:
+        return f"it has {with_examples} parties with examples, but minParties is {min_parties}"
     return None
 
 
 def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: SumRule | None) -> list[str]:
     """Return the names of the site's peers that hide its input; raise `RefusedError` if its rule needs more."""
-    by_key = {entry.identity: entry for entry in roster}
-    listed = {name: by_key[key] for name, key in rule.parties.items() if key in by_key}
+    by_identity = {entry.identity: entry for entry in roster}
+    listed = {name: by_identity[identity] for name, identity in rule.parties.items() if identity in by_identity}
     differing = [name for name, entry in listed.items() if entry.terms != own.terms]
     if differing:
         problem = f"{shortened(differing, MAX_NAMED)} have another rule, trainer, data name or data parameters"
@@ -69,7 +73,8 @@ def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: S
         raise _refused(f"{problem}; {remedy}")
 
     if weights is not None and Allowance.UNEQUAL_WEIGHTS not in rule.allow:
-        # The sum of a peer with weight w is a multiple of w, which the remainder of the total would reveal.
+        # Each input is a multiple of its weight. With the weights 1, 1000 and 1000, the total modulo 1000 would come
+        # from the first site alone.
         counts = [count for entry in present.values() for count in entry.examples.values()]
         distinct_weights = {weights.weight(count) for count in counts}
         if len(distinct_weights) > 1:
@@ -80,7 +85,7 @@ def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: S
 def signed_code(reports: Iterable[TrainingReport]) -> tuple[str, ...]:
     """Return the fingerprints of a party's code, as it signs them with an update.
 
-    They travel in `Ready.names`, because parties of release 0.2.0 would refuse a new field, and other terms.
+    They travel in `Ready.names`: parties of release 0.2.0 would refuse a new field, or a change in the digest of terms.
     """
     fingerprints = {f"{part} {value}" for report in reports for part, value in report.code.items()}
     return tuple(sorted(fingerprints))

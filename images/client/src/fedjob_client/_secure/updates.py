@@ -43,7 +43,11 @@ def fits(given: Input, rule: SumRule) -> bool:
 
 
 class UpdateSum:
-    """The sum of some clients in one round, which continues an earlier input if there is one."""
+    """The sum of some clients in one round, which continues an earlier input if there is one.
+
+    ``context`` is the digest of job and round, and ``rule`` has the aggregator's weighting, clipping and scale. Further
+    keyword arguments, which callers of earlier releases pass, are ignored.
+    """
 
     def __init__(self, context: str, rule: SumRule, earlier: Input | None, **_: bool) -> None:
         if earlier is None:
@@ -65,7 +69,7 @@ class UpdateSum:
         return array_bytes + len(self._wide)
 
     def add(self, client: int, update: EncodedUpdate, terms: str | None = None) -> None:
-        """Add an update that was trained under a site's terms, whole or not at all.
+        """Add an update, whole or not at all. ``terms`` is the digest of the site's settings during its training.
 
         Raises:
             TooLargeError: Clamping it would change the model, and sending it alone would expose it.
@@ -111,12 +115,12 @@ class UpdateSum:
 
     def _add_weighted(self, update: EncodedUpdate, schema: TensorSchema) -> None:
         rule = self._rule
-        weight = self._rule.weight(update.examples)
-        factor, _ = clipping_of(update, rule)
-        limit = fitting(weight, rule.participants, rule.scale_bits)
+        weight = rule.weight(update.examples)
+        clip_factor, _norm = clipping_of(update, rule)
+        limit = fitting(weight, rule.participants, rule.scale_bits)  # the largest value within this client's share
         largest = largest_of(update)
-        if factor < 1:
-            largest *= factor * ROUNDING  # a clipped value is rounded to float32, perhaps upwards
+        if clip_factor < 1:
+            largest *= clip_factor * ROUNDING  # a clipped value is rounded to float32, perhaps upwards
         if largest > limit:
             arrays = arrays_of(update, DType.F32)
             name = max(arrays, key=lambda name: float(np.abs(arrays[name]).max(initial=0)))
@@ -126,4 +130,4 @@ class UpdateSum:
             self._accumulator = Accumulator(schema)
             self._accumulator.add(0, np.frombuffer(self._earlier_array, dtype=SUM_TYPE))
             self._earlier_array = b""
-        fold_update(self._accumulator, update, rule, factor)
+        fold_update(self._accumulator, update, rule, clip_factor)

@@ -2,6 +2,7 @@
 
 A column of numbers holds floats, with NaN for a missing value. A category holds for each row a position among its
 levels, with -1 for a missing value. So a lookup table with one extra entry at its end also maps the missing values.
+A *key* is the normalised name of a column or level, and a *spelling* is a level as the file writes it.
 """
 
 from collections.abc import Collection, Iterable
@@ -19,11 +20,12 @@ from fedjob_protocol._tables.summary import NO, YES, Kind
 
 
 def column_of(table: Table, key: str, purpose: str) -> Column:
-    """Return a column; raise `ColumnError` if the table lacks it. Only the site learns its other names."""
+    """Return a column, or raise `ColumnError`. Only the message for the site lists the table's other columns."""
     if key in table.columns:
         return table.columns[key]
     remedy = "correct the name, or give this file's name for it as from in data.parameters.recode"
-    if key in table.keys:
+    is_ignored = key in table.keys  # the file has it, but it was not read
+    if is_ignored:
         remedy = "remove it from data.parameters.ignore"
     elif similar := near_names(key, table.keys):
         remedy = f"if you mean {similar[0]!r}, {remedy}"
@@ -31,7 +33,8 @@ def column_of(table: Table, key: str, purpose: str) -> Column:
         remedy = "name the columns in data.parameters.columns"
     problem = f"has no column {key!r} {purpose}"
     message_for_site = f"{table.source}: {problem}; it has {shortened(table.keys, 20)}; {remedy}"
-    raise ColumnError(message_for_site, f"its table {problem}")
+    message_for_server = f"its table {problem}"
+    raise ColumnError(message_for_site, message_for_server)
 
 
 def gaps(column: Column) -> Array:
@@ -55,7 +58,8 @@ def as_category(column: Column) -> Column:
 def as_yes_or_no(column: Column, positive: Collection[str]) -> Column:
     """Return a category that is yes for the ``positive`` levels, and no for the others."""
     is_positive = [level in positive for level in column.levels]
-    codes = np.array([*is_positive, -1])[column.values]
+    lookup = np.array([*is_positive, -1])
+    codes = lookup[column.values]
     return replace(column, values=codes, levels=(NO, YES), spellings=("no", "yes"))
 
 
@@ -67,7 +71,8 @@ def cells_of(factors: Iterable[Array]) -> Array:
     cells: Array = np.zeros(1, dtype=np.int64)
     for factor in factors:
         levels, codes = np.unique(factor, return_inverse=True)
-        _, cells = np.unique(cells * len(levels) + codes, return_inverse=True)
+        pairs = cells * len(levels) + codes
+        _, cells = np.unique(pairs, return_inverse=True)
     return cells
 
 

@@ -1,12 +1,13 @@
 """Compute the figures that the survey learns about one column, within a site's limit ``min_cell``.
 
 - Of a category: the name and the rows of each level that at least ``min_cell`` patients have. Of the other, *rare*
-  levels, only that there are some, and whether the question has listed them all.
+  levels, only that there are some, and whether all are among the ``known_levels``, which other sites have named.
 - Of numbers: their count, their sum and the sum of their squares. If only a few patients differ from the usual value,
   the sums would give theirs away. So 98 zeros with a 3 and a 5 are summed as 100 zeros, and marked as *masked*.
 - Of identifiers, dates and free text: only name and kind.
 
-``patients`` has the patient of each row, or is ``None`` if each row is another patient.
+The *survey* compares the sites' columns before round 1. ``patients`` has the patient of each row, or is ``None`` if
+each row is another patient. A column *leaks* if it gives the label away.
 """
 
 from dataclasses import replace
@@ -29,7 +30,8 @@ def summarise_column(
 ) -> ColumnSummary:
     """Summarise a column that has only the training rows; raise `ColumnError` if no summary can hold it."""
     summary = ColumnSummary(key=column.key, name=column.name[:MAX_KEY], kind=column.kind)
-    if column.kind in UNUSABLE or not column.key:
+    is_placeholder = not column.key  # for the label of a table that has none
+    if column.kind in UNUSABLE or is_placeholder:
         return summary
     values = column.values
     is_missing = gaps(column)
@@ -44,6 +46,7 @@ def summarise_column(
     if column.kind is Kind.CATEGORY:
         fields |= _level_fields(column, values, known_levels, min_cell, patients)
         return summary.model_copy(update=fields)
+    # Testing the first rows spares most columns a full scan.
     if _are_zero_or_one(values[:FIRST_ROWS]) and _are_zero_or_one(values):
         yes_or_no = replace(column, levels=(NO, YES), spellings=(NO, YES))
         fields |= _level_fields(yes_or_no, values.astype(int), known_levels, min_cell, patients)
@@ -100,7 +103,7 @@ def _moment_fields(key: str, values: Array, min_cell: int, patients: Array | Non
     """Return count and sums, unless they would tell the few values that differ from all the others."""
     if patient_total(len(values), patients) < min_cell:
         return {"is_masked": len(values) > 0}
-    # If few rows differ from the usual value, the first rows show which that is.
+    # If fewer than min_cell rows differ from the usual value, it has the majority among any 2 * min_cell rows.
     sample = values[: 2 * min_cell] if patients is None else values
     usual = float(usual_value(sample, patients))
     if count_patients(sample == usual, patients) >= min_cell:
@@ -108,9 +111,10 @@ def _moment_fields(key: str, values: Array, min_cell: int, patients: Array | Non
     elif len(np.unique(sample)) <= 2:  # two small groups
         return {"is_masked": True}
     else:
-        differing = min_cell  # no value is common, so none stands out
+        differing = min_cell  # no value is common, so no patient stands out, and the true sums may leave
 
     has_true_sums = differing >= min_cell
+    # Unless the true sums may leave, every row counts as the usual value.
     mean = usual
     squared_deviations = 0.0
     try:
@@ -123,6 +127,7 @@ def _moment_fields(key: str, values: Array, min_cell: int, patients: Array | Non
         total, squares = power_sums(len(values), mean, squared_deviations)
     except (FloatingPointError, OverflowError, ValueError):
         raise ColumnError(f"column {key!r} has numbers that are too large to add up; use a larger unit") from None
+    # The sums are sent in fixed point, in which so small a variance would keep too few digits.
     if has_true_sums and squared_deviations < 1e-30 * len(values):
         raise ColumnError(f"column {key!r} has numbers that differ by less than 1e-15; use a smaller unit")
     return {"counted": len(values), "total": total, "squares": squares, "is_masked": 0 < differing < min_cell}

@@ -1,8 +1,9 @@
 """Describe how a job uses a table, for the checks that depend on it.
 
-The survey warns of codes that get a slope, a report hides cells with few patients, and a strict site records the
-groups over which a job sums. Each of them asks `SiteTable.data_use`. The class here answers for a model that takes
-each column as one input. A workload that computes its own variables subclasses it.
+Three checks ask `SiteTable.data_use`. The survey before round 1 warns if a regression takes codes such as 1, 2, 3 for
+a quantity, and fits one slope to them. A report hides counts of few patients. And a site with a strict policy records
+the groups over which a job sums. The class here answers for a model that takes each column as one input. A workload
+that computes its own variables subclasses it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,6 +16,12 @@ from fedjob_client._tables.cells import gaps, is_binary
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import UNUSABLE, Design, Kind, Outcome
+
+# The fates of a file's rows, which a report counts.
+_LACKS_INPUT = 0
+_LACKS_LABEL = 1
+_TRAINED = 2
+_HELD_OUT = 3
 
 
 class Grouping(NamedTuple):
@@ -34,7 +41,7 @@ class Variable(NamedTuple):
 
 
 class DataUse:
-    """The use of a table by a model with inputs and a label. Columns are named by their keys."""
+    """The use of a table by a model with inputs and a label. Columns are named by their keys, or normalised names."""
 
     can_hold_out: ClassVar[bool] = True
     """False if the job refuses ``data.parameters.split``."""
@@ -73,20 +80,24 @@ class DataUse:
         return False
 
     def independent_rows(self, train: Rows) -> Array | None:
-        """Return the numbers of the rows that the model takes for different patients; ``None`` to skip that check."""
-        if train.table.patients is not None or self._design.outcome is Outcome.NONE:
+        """Return the positions of the rows that the model takes for different patients.
+
+        The survey warns if an identifier repeats among them. ``None`` skips that check.
+        """
+        knows_patients = train.table.patients is not None
+        has_model = self._design.outcome is not Outcome.NONE
+        if knows_patients or not has_model:
             return None
         return train.numbers
 
     def reported_counts(self, train: Rows, test: Rows) -> Iterator[Grouping]:
         """Yield the groupings that a report counts beyond the training rows, such as the reasons to drop a row."""
-        # 0: dropped for a missing input, 1: without a label, 2: trained on, 3: held out
-        stages = gaps(train.label).astype(int)
-        stages[train.numbers] = 2
+        fates = np.where(gaps(train.label), _LACKS_LABEL, _LACKS_INPUT)
+        fates[train.numbers] = _TRAINED
         is_same_file = test.label is train.label
         if is_same_file:
-            stages[test.numbers] = 3
-        yield Grouping(stages, train.table.patients)
+            fates[test.numbers] = _HELD_OUT
+        yield Grouping(fates, train.table.patients)
         if test.outcome.kind is Kind.CATEGORY:
             yield Grouping(test.outcome.values[test.numbers], test.patients)
 
@@ -94,17 +105,18 @@ class DataUse:
         """Yield the variables that a report describes, given the columns of which the site sends no figure."""
         for column in (train.outcome, *self._features):
             if column.kind not in UNUSABLE and column.key not in withheld:
-                yield Variable(column.values[train.numbers], column.kind is Kind.CATEGORY)
+                yield Variable(column.values[train.numbers], is_category=column.kind is Kind.CATEGORY)
 
     def reported_arms(self) -> Array | None:
-        """Return the arm of each training row, if a report describes the variables by arm."""
+        """Return the arm of each training row, such as treated or control, if a report describes each arm apart."""
         return None
 
     def summed_groups(self, train: Rows, inputs: Sequence[Column]) -> Iterator[Array]:
         """Yield each group over which the job sums values, as a flag for each training row."""
         for column in (train.outcome, *inputs):
             values = column.values[train.numbers]
-            known_values = values[~gaps(column)[train.numbers]]
+            is_missing = gaps(column)[train.numbers]
+            known_values = values[~is_missing]
             if column.kind is Kind.CATEGORY or is_binary(known_values):
                 for level in np.unique(known_values):
                     yield values == level

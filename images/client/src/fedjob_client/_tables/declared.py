@@ -3,6 +3,9 @@
 The manifest then declares the columns and their categories, in ``privacy.columns``. From these, every site derives the
 same *blank*: a summary without figures. With secure aggregation, a site fills the blank as a vector of integers, of
 which the server sees only the total over all sites. With differential privacy, the figures come from the manifest.
+
+A *key* is the normalised name of a column or level. A level is *rare* if it has too few patients for its count to
+leave the site. The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no.
 """
 
 from collections import Counter
@@ -38,6 +41,7 @@ def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
 def declared_features(site: SiteTable, columns: Iterable[DeclaredColumn]) -> list[Column]:
     """Return the declared inputs of a table; raise `ColumnError` if it lacks one."""
     declared = _inputs(site, columns)
+    # In a job without a model, the label, time and event are ordinary columns with a role, and need declaring too.
     for role, key in (site.design.roles or {}).items():
         needs_categories = role != "time" and site.design.positive
         if key not in declared or (needs_categories and not declared[key].categories):
@@ -49,7 +53,8 @@ def declared_features(site: SiteTable, columns: Iterable[DeclaredColumn]) -> lis
 
 def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSummary:
     """Return the summary without figures, which is the same at every site."""
-    if site.label_guess == "Site":
+    is_label_kind_guessed_from_rows = site.label_guess == "Site"
+    if is_label_kind_guessed_from_rows:
         raise ColumnError(f"no site tells whether the label has classes or numbers; {UNSTATED}")
     design = site.design
     table = site.train.table
@@ -63,7 +68,7 @@ def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSum
         width=None if has_column_names else len(table.keys),
         label=_blank(design.label, design.label, label_levels),
         outcome=_blank(design.label, design.label, outcome_levels),
-        time=None if design.time is None else _blank(design.time, design.time, None),
+        time=None if design.time is None else _blank(design.time, design.time, categories=None),
         columns=tuple(_blank(key, column.name, column.categories) for key, column in _inputs(site, columns).items()),
     )
 
@@ -75,6 +80,7 @@ def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -
     figures = {name: getattr(summary, name) for name in COUNTS}
     if blank.design.data_set:
         figures[UNREADABLE] = summary.unreadable or 0
+    # `places` yields the label, the outcome, the time and the inputs, each with the prefix of its names.
     for (prefix, declared), (_, summarised) in zip(places(blank), places(summary), strict=True):
         entries = {name: getattr(summarised, name) for name in SUMS}
         entries["is_masked"] = int(summarised.is_masked)
@@ -82,7 +88,8 @@ def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -
             entries[summarised.leak.value] = 1
         column = label_columns.get(prefix) or train.table.columns[declared.key]
         true_rows = _rows_by_level(column, train.numbers)
-        if declared.key in site.only_described:  # a flag for a declared value would confirm a guess at it
+        if declared.key in site.only_described:
+            # No model uses the column, so it may have rare levels. Saying which would confirm the manifest's guess.
             entries["unlisted_rare"] = int(summarised.has_rare)
             true_rows.clear()
         entries |= _level_figures(declared, summarised, true_rows, is_outcome=prefix == "outcome/")
@@ -96,6 +103,7 @@ def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> Site
     declared_by_key = {name_key(column.name): column for column in columns}
 
     def filled(column: ColumnSummary) -> ColumnSummary:
+        """Give a column stand-in figures, from which pooling recovers the declared levels, mean and scale."""
         if column.kind is Kind.CATEGORY:
             levels = tuple(level.model_copy(update={"rows": 1}) for level in column.levels)
             return column.model_copy(update={"levels": levels})
@@ -104,7 +112,7 @@ def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> Site
         declared = declared_by_key.get(column.key)
         if declared is None or declared.mean is None or declared.scale is None:
             raise ColumnError(f"privacy.columns needs mean and scale of {column.key!r}, since no site tells them")
-        total, squares = power_sums(1, declared.mean, declared.scale**2)
+        total, squares = power_sums(count=1, mean=declared.mean, squared_deviations=declared.scale**2)
         return column.model_copy(update={"levels": (), "counted": 1, "total": total, "squares": squares})
 
     train, _ = site.used(column.key for column in usable(site))
@@ -148,8 +156,8 @@ def _blank(key: str, name: str, categories: Sequence[str] | None) -> ColumnSumma
         kind = Kind.NUMBER
         categories = (NO, YES)
     spellings = {value_key(category): category for category in categories}
-    answers = short_answers(spellings)
-    levels = tuple(Level(key=answers.get(level, level), name=spelt, rows=0) for level, spelt in spellings.items())
+    yes_no_keys = short_answers(spellings)  # for letters such as y and n
+    levels = tuple(Level(key=yes_no_keys.get(level, level), name=spelt, rows=0) for level, spelt in spellings.items())
     return ColumnSummary(key=key, name=name, kind=kind, levels=levels)
 
 
@@ -168,7 +176,8 @@ def _level_figures(
     """Return the rows of the levels that the site's limits let it tell, and flags for the others."""
     declared_levels = [level.key for level in declared.levels]
     common = {level.key: level.rows for level in summarised.levels}
-    if is_outcome and len(declared_levels) == 2 and len(common) == 1:  # the other class follows from the total
+    is_binary_outcome = is_outcome and len(declared_levels) == 2
+    if is_binary_outcome and len(common) == 1:  # the count of the rare class follows from the total anyway
         common |= true_rows
     figures = Counter[str]()
     for level in {*common, *true_rows}:

@@ -4,6 +4,9 @@ In that form, the survey of classes, the site's limits and partitions work as fo
 one `ExampleTable` when a job is loaded. A *listing* has one row for each example of a folder or file, and reads an
 example on demand. A *group* is a set of examples that stay on one side of the split and at one client, such as those
 of one patient.
+
+A *member* is a client that a site runs, and its *offer* has its policy's terms for these data. A *partition*
+divides one data set among simulated clients. ``cache.once`` computes a result once for all clients of a process.
 """
 
 import logging
@@ -52,7 +55,7 @@ from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 LABEL: Final = "label"
 """The label's name in the survey, since one site may have folders and another a table."""
 _AMBIGUOUS_TEXTS: Final = 0.05
-"""Share of the texts that may have several labels without a warning: short ones recur."""
+"""The share of texts that may occur under several labels without a warning, since short texts recur by chance."""
 
 _log = logging.getLogger(__name__)
 
@@ -106,24 +109,25 @@ class ExampleTable(SiteTable):
         self._parameters = cast("ImagesParameters | TextsParameters", parameters)
         self._threads = threads
         self._offer = offer_of(config)
+        self._is_member = self._offer is not None
         self._model = None
         self._traits = model_traits(None)
         user = self._parameters.user
-        check_not_member(user, self._offer)
+        check_not_member(user, self._offer)  # dividing by user is only for simulations
         self._user = None if user is None else name_key(user)
         scheme = config.partition
-        self._checks_own_part = config.name == IMAGES and scheme is not None and scheme.count > 1
+        self._decodes_only_own_part = config.name == IMAGES and scheme is not None and scheme.count > 1
 
         self.train, self.test, self.without_label, self.unreadable = cache.once("rows", self._examples_of_all_clients)
         self._whole = (self.train, self.test)
         self.design = self._build_design()
-        if self._offer is None:
+        if not self._is_member:  # a member checks later, since the error could confirm a guess at a rare class
             cache.once("checked", lambda: self.check_classes(*self._whole))
         self.train, self.test = cache.once("limited", self._limited)
         if scheme is not None:
             train_parts, test_parts = cache.once("parts", lambda: self._parts(scheme))
             self._keep_part(train_parts, test_parts, scheme)
-            if self._checks_own_part:
+            if self._decodes_only_own_part:
                 self.train, self.test, self.unreadable = cache.once(("readable", scheme.index), self._readable_part)
         cache.once("logged", self._log_warnings)
 
@@ -149,7 +153,7 @@ class ExampleTable(SiteTable):
         return (*data_paths, *image_paths)
 
     def undivided(self) -> "ExampleTable":
-        """Return the table before its limits and its partition."""
+        """Return the table as it was before ``maxTrainSamples``, ``maxTestSamples`` and the partition."""
         whole = copy(self)
         whole.train, whole.test = self._whole
         return whole
@@ -160,11 +164,15 @@ class ExampleTable(SiteTable):
         if self.design.window != preparation.design.window:
             raise ColumnError("data.parameters.window: differs from that of the model; use the same")
         x = cast("Array", LazyExamples(rows.listing.read, rows.numbers))
-        return Split(x=x, y=examples(rows, preparation, np.float32).y.astype(np.int64), patients=rows.patients)
+        y = examples(rows, preparation, np.float32).y.astype(np.int64)
+        return Split(x=x, y=y, patients=rows.patients)
 
     @override
     def check_classes(self, *parts: Rows) -> None:
-        """Compare a member's labels with its policy first: the job's list would confirm a guess at another class."""
+        """Check the labels against a member's policy, and then against the job's list of classes.
+
+        In the other order, a job could list a class that the policy does not, and learn whether the site has it.
+        """
         if isinstance(self._offer, ExampleOffer) and self._offer.classes:
             present: set[str] = set()
             for rows in parts:
@@ -205,33 +213,37 @@ class ExampleTable(SiteTable):
                 train, _ = _stated_split(whole, needs_held_out=False)
             if _has_both_sides(test):
                 _, test = _stated_split(test, needs_held_out=True)
-        if train is not test and whole.listing.has_patients:
+        is_split = train is not test
+        if is_split and whole.listing.has_patients:
             _refuse_parted_patients(train, test)
         unreadable = sum(int(np.count_nonzero(~rows.listing.is_usable)) for rows in listed)
         left_out = sum(rows.table.rows - len(rows.numbers) for rows in listed)
-        return train, test, left_out - unreadable, unreadable
+        without_label = left_out - unreadable
+        return train, test, without_label, unreadable
 
     def _list(self, path: Path, *, only_held_out: bool = False) -> ExampleRows:
         """Return the usable examples of a folder or file; raise `ColumnError` if it has none."""
         listing = self._read_listing(path, only_held_out=only_held_out)
-        table = _for_survey(listing, self._user, is_member=self._offer is not None)
+        table = _for_survey(listing, self._user, is_member=self._is_member)
         label = blank_label(table)
         if listing.label is not None:
             label = replace(listing.label, key=LABEL, name=LABEL, title="")
+        has_label = listing.label is not None
         numbers = np.flatnonzero(listing.is_usable & ~gaps(label))
         if not len(numbers):
             wanted = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
-            if label.key:
+            if has_label:
                 wanted += " and a label"
             problem = f"no {wanted}; the site's log says more"
             raise ColumnError(f"{path}: has {problem}", f"its data have {problem}")
-        if label.key and len(np.unique(label.values[numbers])) < len(label.levels):
+        if has_label and len(np.unique(label.values[numbers])) < len(label.levels):
             note = "a class has no example that can be read, so this site does not name it"
             table = replace(table, notes=(*table.notes, note))
         table = replace(table, warnings=(*table.warnings, *self._label_warnings(listing, numbers)))
         groups = listing.groups
-        if groups is None:
-            class_names = np.array([*label.levels, ""], object)[label.values.astype(int)]
+        if groups is None:  # each example is then a group of its own
+            name_by_code = np.array([*label.levels, ""], object)  # a missing label has the code -1
+            class_names = name_by_code[label.values.astype(int)]
             groups = single_groups(listing.keys, class_names)
         return ExampleRows(table=table, label=label, outcome=label, numbers=numbers, listing=listing, groups=groups)
 
@@ -243,16 +255,18 @@ class ExampleTable(SiteTable):
         if not isinstance(self._parameters, ImagesParameters):
             return list_texts(path, self._parameters, self._offer, only_held_out=only_held_out)
         listing = list_pictures(path, self._parameters, self._offer, only_held_out=only_held_out)
-        if self._checks_own_part:
+        if self._decodes_only_own_part:  # `_readable_part` decodes the images after the partition
             return listing
         rows = np.arange(listing.table.rows)
-        check = checked(listing, rows, self._threads, is_member=self._offer is not None)
-        return replace(listing, table=check.told_in(listing.table), is_usable=~np.isin(rows, check.unreadable))
+        check = checked(listing, rows, self._threads, is_member=self._is_member)
+        table_with_warnings = check.told_in(listing.table)
+        return replace(listing, table=table_with_warnings, is_usable=~np.isin(rows, check.unreadable))
 
     def _label_warnings(self, listing: Listing, rows: Array) -> Iterator[str]:
         if listing.label is None:
             return
-        # A job's list confirms nothing at a member, since it is drafted from the sites' catalogue.
+        # A list of classes shows that their names are intended. At a member only the policy's list does, since the
+        # job's is drafted from the names that the sites have published.
         confirmed = self._offer.classes if isinstance(self._offer, ExampleOffer) else self._parameters.classes
         if not confirmed:
             yield from listing.class_doubts
@@ -266,8 +280,9 @@ class ExampleTable(SiteTable):
 
         train = self.train
         test = self.test
-        is_member = self._offer is not None
-        if train.listing is test.listing:
+        is_member = self._is_member
+        have_same_source = train.listing is test.listing
+        if have_same_source:
             both = np.union1d(train.numbers, test.numbers)
             train_check = checked(train.listing, both, self._threads, is_member=is_member)
             test_check = train_check
@@ -298,7 +313,8 @@ class ExampleTable(SiteTable):
         users = whole.table.users
         share = self._parameters.held_out
         is_held_out = held_out(groups, share) if users is None else held_out_of_each(users[rows], share, groups)
-        is_held_out = is_held_out[np.searchsorted(rows, whole.numbers)]
+        usable_positions = np.searchsorted(rows, whole.numbers)
+        is_held_out = is_held_out[usable_positions]
         if whole.listing.has_patients and share and not is_held_out.any():
             problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
             problem += "or groupPattern, or set heldOut to 0"
@@ -311,7 +327,8 @@ class ExampleTable(SiteTable):
         """Assign each training example and each held-out example to a client."""
         train = self.train
         test = self.test
-        if not train.label.key and scheme.scheme not in WITHOUT_LABELS:
+        has_label = bool(train.label.key)
+        if not has_label and scheme.scheme not in WITHOUT_LABELS:
             raise SettingsError(f"data.partition: {scheme.scheme} needs labels; use IID or QuantitySkew")
         levels = in_order({*train.label.levels, *test.label.levels})
         train_labels = coded(train.label, levels, train.numbers)
@@ -319,17 +336,20 @@ class ExampleTable(SiteTable):
         train_groups = train.groups[train.numbers]
         test_groups = test.groups[test.numbers]
         if scheme.scheme is PartitionScheme.BY_USER:
-            users = (train.users, test.users)
+            train_users = train.users
+            test_users = test.users
             if self._user is None and train.listing.has_patients:  # each patient is a user
-                users = (train_groups, test_groups)
-            train_owners = owners(train_labels, scheme, users[0])
-            test_owners = held_out_owners(train_labels, test_labels, scheme, users)
+                train_users = train_groups
+                test_users = test_groups
+            train_owners = owners(train_labels, scheme, train_users)
+            test_owners = held_out_owners(train_labels, test_labels, scheme, (train_users, test_users))
         else:
             train_owners, test_owners = group_owners((train_groups, train_labels), (test_groups, test_labels), scheme)
         return Parts(train_owners, scheme.count), Parts(test_owners, scheme.count)
 
 
 def _has_both_sides(rows: ExampleRows) -> bool:
+    """Return whether folders or a column mark some examples for training, and others as held out."""
     is_held_out = rows.listing.is_held_out
     return is_held_out is not None and bool(is_held_out.any()) and not is_held_out.all()
 
@@ -343,6 +363,7 @@ def _stated_split(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleR
     test = replace(whole, numbers=whole.numbers[is_held_out])
     problem = "the folder train, or the one beside it, has no picture that can be read in a class; see the site's log"
     if listing.is_reserved is not None:
+        # A column states the split. If it has validation rows, its test rows are reserved, and the job leaves them out.
         if test.shares_group_with(train):
             unit = "a patient" if listing.has_patients else "a picture"
             problem = (
@@ -352,13 +373,17 @@ def _stated_split(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleR
         test = replace(test, numbers=test.numbers[~listing.is_reserved[test.numbers]])
         side = "held out" if len(train.numbers) else "trained on"
         problem = f"by data.parameters.split, no usable example is {side}; correct its column, or list that in ignore"
-    if not len(train.numbers) or (needs_held_out and not len(test.numbers)):
+    lacks_held_out = needs_held_out and not len(test.numbers)
+    if not len(train.numbers) or lacks_held_out:
         raise ColumnError(f"{whole.table.source}: {problem}", problem)
     return train, test
 
 
 def _for_survey(listing: Listing, user: str | None, *, is_member: bool) -> Table:
-    """Return the table without columns. Patients that are kept together need no warning, nor do users."""
+    """Return the table without columns, and with only those identifiers whose repeats deserve a warning.
+
+    Repeats are intended if the examples are grouped by patient, and in the column of ``user``.
+    """
     identifiers = {} if listing.has_patients else listing.table.identifiers
     identifiers = {key: codes for key, codes in identifiers.items() if key != user}
     counts_patients = is_member and listing.has_patients and has_repeats(listing.groups)

@@ -2,7 +2,7 @@
 
 The client creates an `ExampleTrainer` for the data sets ``images`` and ``texts``. It treats them as a table with a
 label and no inputs. So it answers the survey before round 1, keeps the site's limits, and creates the real trainer
-once a model lists the classes.
+once a model lists the classes in its *preparation*, the encoding of the data that all sites share.
 """
 
 from collections.abc import Callable
@@ -53,7 +53,10 @@ class ExampleTrainer(TableTrainer):
         return self.table_source.site
 
     def begin_trial(self) -> None:
-        """Answer the survey for all examples, and name rare classes: a trial has few examples and no other site."""
+        """Answer the survey of `fedjob try` from all examples, and name rare classes too.
+
+        A trial trains on a few examples, and has no other site that could name the classes which these lack.
+        """
         self.limits = self.limits.model_copy(update={"min_cell": 1})
         summary = summarise(self.site.undivided(), Question(), self.limits)
         self._last_answer = (Question(), summary)
@@ -64,14 +67,16 @@ class ExampleTrainer(TableTrainer):
         trained_on = preparation.design.data_set or TABLE
         here = self.config.data.name
         has_other_data = trained_on != here and self.config.role is not Role.SERVER
-        if preparation.features or has_other_data:
+        was_trained_on_columns = bool(preparation.features)
+        if was_trained_on_columns or has_other_data:
             raise ArchitectureError(f"the model was trained on the data set {trained_on}, but this client has {here}")
         super().prepare(preparation)
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the held-out examples."""
-        if self.config.privacy and self.config.privacy.differential and not self.site.holds_out:
+        has_noise = self.config.privacy and self.config.privacy.differential
+        if has_noise and not self.site.holds_out:
             raise RefusedError("privacy.differential: metrics of the training examples have no noise; hold some out")
         return super().evaluate(params, config)
 
@@ -105,9 +110,12 @@ class _ExampleGuard(TableGuard):
 
     @override
     def check_file(self, offer: Offer, terms: StrictTerms) -> None:
-        """Make all jobs use the same examples, so that no two of them differ by a few."""
-        if chosen := sorted(offer.chosen - {"classes"}):
-            raise RefusedError(f"strict: only the site's policy may set {chosen[0]} of {terms.data}; remove it")
+        """Refuse a job that sets data parameters at a strict site, except for ``classes``.
+
+        All jobs then use the same examples. If two differed by a few, a subtraction would show these.
+        """
+        if set_by_job := sorted(offer.chosen - {"classes"}):
+            raise RefusedError(f"strict: only the site's policy may set {set_by_job[0]} of {terms.data}; remove it")
 
     @override
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:

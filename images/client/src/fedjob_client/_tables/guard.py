@@ -9,6 +9,9 @@ The policy has already accepted the job's settings. `TableTrainer` calls the che
 
 A *small group* is a class or category with fewer patients than ``statistics.minCell``. A strict site also keeps a
 *history* of the rows of its jobs, since the difference between two similar jobs would show single patients.
+
+A *member* is a client that a site runs. Its *offer* has the policy's terms for the file; the clients that the job's
+owner starts have none. A *key* is a column's normalised name.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -60,9 +63,10 @@ class TableGuard:
         settings = table_settings(data)
         self._whole_file = read_whole(data, settings, offer, settings.group)
         self._whole_file.check_names(terms)
-        if "categorical" in offer.chosen:
+        set_by_job = offer.chosen
+        if "categorical" in set_by_job:
             self._whole_file.check_listed(map(name_key, settings.categorical), terms)
-        if "numeric" in offer.chosen:
+        if "numeric" in set_by_job:
             self._whole_file.check_listed(map(name_key, settings.numeric), terms)
 
     def check_on_joining(self, summary: SiteSummary) -> None:
@@ -106,7 +110,8 @@ class TableGuard:
             raise RefusedError(f"strict: two readings of the site's file give different rows; {remedy}")
         columns = [column_of(table, key, "that the model needs") for key in sorted(input_keys)]
         file = replace(self._whole_file, summed=summed_columns(site, columns))
-        self._history.use(file, used_rows(site, columns, self.source.limits.min_cell))
+        row_sets = used_rows(site, columns, self.source.limits.min_cell)
+        self._history.use(file, row_sets)  # compares them with the earlier ones, and stores them
 
     @property
     def _refuses_small_groups(self) -> bool:
@@ -126,7 +131,8 @@ class TableGuard:
     def _check_encoded_rows(self, train: Rows, preparation: Preparation, dataset: Dataset) -> None:
         """Check the examples, in which filled cells and joined categories may form other groups than in the file."""
         check_rows(len(dataset.train), self.source.limits, train.patients)
-        if self._refuses_small_groups or not self.source.traits.trains:
+        sends_sums = not self.source.traits.trains
+        if self._refuses_small_groups or sends_sums:
             self._check_limits(train, preparation, encoded=_encoded_columns(dataset, preparation))
 
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
@@ -151,7 +157,8 @@ class TableGuard:
         """Refuse too many parameters, and small groups in the outcome, in ``columns`` of the file or in ``encoded``."""
         source = self.source
         if source.traits.fits_regression:
-            parameters = len(preparation.terms) + model_traits(source.model_name).has_intercept
+            intercepts = int(model_traits(source.model_name).has_intercept)
+            parameters = len(preparation.terms) + intercepts
             check_parameters(source.config.site_algorithm.name, parameters)
         small_keys: set[str] = set()
         if source.offer:
@@ -160,6 +167,7 @@ class TableGuard:
         check_limits(broken_rules, encoded, source.limits, small_keys, counted_unit(train.patients))
 
     def _objections_of_algorithm(self, train: Rows, preparation: Preparation) -> list[str]:
+        """Apply the disclosure rule of an algorithm that sends sums over rows, unless the job's owner has the file."""
         source = self.source
         if source.traits.trains or source.limits == OWN_CLIENT:
             return []
@@ -167,7 +175,7 @@ class TableGuard:
             algorithm = source.algorithm or as_algorithm(load(source.config.site_algorithm))
         except Refusal as refusal:
             raise SettingsError(refusal.detail) from refusal
-        rows = PreparedRows(train, preparation, None, source.family)
+        rows = PreparedRows(train, preparation, dataset=None, family=source.family)
         return objections(algorithm, rows, preparation, source.limits)
 
 
@@ -190,8 +198,9 @@ def _encoded_columns(dataset: Dataset, preparation: Preparation) -> Iterator[Enc
             values = values.astype(int)
         yield feature.key, values, train.patients
         start += width
-    if preparation.design.time is None:
+    is_survival_model = preparation.design.time is not None
+    if not is_survival_model:
         yield preparation.design.label, train.y, train.patients
     else:
-        has_event = train.y > 0
+        has_event = train.y > 0  # the label of a censored row is negative
         yield preparation.design.label, has_event, train.patients

@@ -3,6 +3,9 @@
 The survey adds these flags, called *signs*, to a site's summary, and the operator turns them into warnings. No value
 leaves with them. A finding about fewer patients than the site's limit goes only to its own log. A *coding* is the
 first and last code of a short scale, such as (1, 2) for a column that another site codes as (0, 1).
+
+A *key* is a column's normalised name. A *slope column* enters a regression as a number, with one coefficient. That is
+a mistake if its numbers are codes for categories.
 """
 
 import logging
@@ -28,7 +31,11 @@ from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, ColumnSummary, K
 
 _THIS_SITE: Final = "this site (not in the survey)"
 _WITHHELD_NAME: Final = "(withheld)"
+"""Replaces the name of a column that the site's policy hides from jobs."""
 _MOST_CODES: Final = 7
+"""The most distinct numbers of a short scale."""
+_EVIDENT_PATIENTS: Final = MIN_CELL
+"""The fewest patients who show that a code is in real use, however low the site's own limit is."""
 
 _log = logging.getLogger(__name__)
 
@@ -41,7 +48,7 @@ class Inspection:
         self._train = train
         self._logs = logs
         self._min_cell = limits.min_cell
-        # One 999 ruins a slope, and the job's owner has the files of its own clients.
+        # A single 999 ruins a slope. A client that the job's owner has started may flag it: the owner has its file.
         self._fewest_to_flag = 1 if limits == OWN_CLIENT else limits.min_cell
         self._data_use = site.data_use
         self._slope_keys = self._data_use.slope_columns()
@@ -52,19 +59,23 @@ class Inspection:
     def fields(self, column: Column, summary: ColumnSummary) -> dict[str, object]:
         """Return ``signs`` and ``coding`` for the summary of a column that has only the training rows."""
         key = column.key
-        if column.kind in UNUSABLE or not key:
+        is_placeholder = not key  # for the label of a table that has none
+        if column.kind in UNUSABLE or is_placeholder:
             return {}
         numbers = self._known_numbers(column)
         patients = patients_of(self._train.patients, ~gaps(column)) if len(numbers) else None
         code_counts = _count_short_scale(numbers, patients)
-        common_codes = sum(count >= max(self._min_cell, MIN_CELL) for count in code_counts.values())
+        fewest_for_common = max(self._min_cell, _EVIDENT_PATIENTS)
+        common_codes = sum(count >= fewest_for_common for count in code_counts.values())
+        seems_categorical = common_codes > 2 and key not in self._stated_numeric_keys
+        gets_slope = key in self._slope_keys
 
         signs = []
         if self._flags_missing_code(column, numbers, patients):
             signs.append(Sign.MISSING_CODE)
-        if common_codes > 2 and key in self._slope_keys and key not in self._stated_numeric_keys:
+        if seems_categorical and gets_slope:
             signs.append(Sign.PER_UNIT)
-        if summary.missing > 0 and key in self._slope_keys:
+        if summary.missing > 0 and gets_slope:
             signs.append(Sign.FILLED)
         if key in self._time_keys:
             signs.append(Sign.TIME)
@@ -80,20 +91,22 @@ class Inspection:
             return
         table = self._train.table
         grouping_keys = self._data_use.grouping_columns()
+        knows_patients = table.patients is not None  # by data.parameters.group
         for key, codes in table.identifiers.items():
             if key in grouping_keys:
                 continue
-            rows_by_identifier = np.bincount(codes[rows] + 1)[1:]  # -1 is a missing value
+            rows_by_identifier = np.bincount(codes[rows] + 1)[1:]  # without the code -1 of a missing value
             repeated_patients = np.count_nonzero(rows_by_identifier > 1)
             may_flag = repeated_patients >= self._fewest_to_flag
             if may_flag and self._site.offers(key):
                 yield key
-            elif may_flag and table.patients is not None:
+            elif may_flag and knows_patients:
                 yield _WITHHELD_NAME
             elif repeated_patients and self._logs:
                 _log.warning("%s", repeated(_THIS_SITE, [repr(key)], self._site.design))
 
     def _flags_missing_code(self, column: Column, numbers: Array, patients: Array | None) -> bool:
+        """Return whether enough patients have a code such as 999 for a missing value. Fewer are only logged."""
         if not missing_code_rows(numbers):
             return False
         affected = count_patients(np.isin(numbers, missing_codes(numbers)), patients)
@@ -117,7 +130,8 @@ def _count_short_scale(numbers: Array, patients: Array | None) -> dict[int, int]
     for sample in (numbers[:100], numbers):  # the first rows rule out most columns
         if not len(sample) or sample.min() < -1 or sample.max() > 9:
             return {}
-        if (sample != sample.astype(np.int8)).any():
+        has_fractions = (sample != sample.astype(np.int8)).any()
+        if has_fractions:
             return {}
     sizes = patients_by_code(numbers.astype(np.int8) + 1, patients)
     counts = {code: size for code, size in enumerate(sizes.tolist(), start=-1) if size}
@@ -125,19 +139,30 @@ def _count_short_scale(numbers: Array, patients: Array | None) -> dict[int, int]
 
 
 def _coding(summary: ColumnSummary, counts: dict[int, int], min_cell: int) -> tuple[int, int] | None:
-    """Return the first and last code of a column, if they are evident and tell of no rare value."""
-    if summary.is_masked:  # the mean tells the usual number, and the rare ones must not matter
-        is_mostly_two = summary.counted >= ENOUGH_ROWS and spread([summary])[0] == 2
-        return (1, 2) if is_mostly_two else None
+    """Return the first and last code of a column, if they are evident and tell of no rare value.
+
+    ``counts`` has the number of patients with each code, and ``min_cell`` is the site's limit.
+    """
+    if summary.is_masked:
+        # Nearly all rows have one number, which the summary sends as the mean. The result must follow from that alone,
+        # or it would tell of the few others. A column that is nearly always 2 is probably coded as 1 and 2.
+        if summary.counted < ENOUGH_ROWS:
+            return None
+        usual_number, _deviation = spread([summary])
+        return (1, 2) if usual_number == 2 else None
     low = min(counts, default=0)
     high = max(counts, default=0)
-    if (low, high) not in CODINGS or (low < 0 and 0 in counts):
+    has_three_signs = low < 0 and 0 in counts  # -1, 0 and 1 are not the two codes of the coding (-1, 1)
+    if (low, high) not in CODINGS or has_three_signs:
         return None
-    if min(counts[low], counts[high]) < min_cell and not summary.levels:  # levels tell that there are only 0 and 1
+    has_rare_end = min(counts[low], counts[high]) < min_cell
+    is_told_as_binary = bool(summary.levels)  # the summary of numbers has levels only if all are 0 or 1
+    if has_rare_end and not is_told_as_binary:
         return None
-    # A few rows of a longer scale lack its first or last code by chance.
+    # A small sample of a longer scale may lack its first or last code by chance, so demand enough patients. The
+    # distinctive code is the one that the rival coding lacks: 2 for (1, 2), and 0 for (0, 1).
     distinctive_code = high if low == 1 else low
     has_enough_patients = sum(counts.values()) >= ENOUGH_ROWS * (len(counts) - 1)
-    if counts[distinctive_code] >= MIN_CELL and has_enough_patients:
+    if counts[distinctive_code] >= _EVIDENT_PATIENTS and has_enough_patients:
         return low, high
     return None

@@ -2,7 +2,8 @@
 
 A column can leak by its values, as a copy of the label does, or by being filled in at all, as the date of a death
 does. The survey sends one flag for each column, and none that would describe fewer than ``min_cell`` patients.
-Classes and categories are integers from 0; numbers are floats.
+A column *repeats* the label if each follows from the other, and *separates* it if the label (nearly) follows from the
+column. Classes and categories are integers from 0; numbers are floats. ``patients`` has the patient of each row.
 """
 
 import math
@@ -20,7 +21,7 @@ LEAK_ROWS: Final = 20
 FIRST_ROWS: Final = 500
 """The number of rows that are tested first. They rule out most findings, so that few columns are scanned."""
 EXPLAINED: Final = 0.8
-"""The share of the variance of being filled in that the label has to explain. It leaves room for errors of entry."""
+"""The least R² of "this cell is filled in" on the label, for a finding. Being below 1, it allows for entry errors."""
 CHANCE: Final = 1e-9
 """A column that is filled in for only one class counts if that is less likely than this."""
 
@@ -47,20 +48,24 @@ def missing_values_leak(is_missing: Array, labels: Array, min_cell: int, patient
     empty = count_patients(is_missing, patients)
     if min(filled, empty) < min_cell or filled + empty < LEAK_ROWS:
         return False
-    if labels.dtype.kind == "f":  # as with a length of stay that is 0 without an admission
+    if _are_numbers(labels):  # split them into the usual one and the rest, as a length of stay into 0 and more
         classes = (labels != usual_value(labels, None)).astype(int)
     else:
         _, classes = np.unique(labels, return_inverse=True)
     class_sizes = np.bincount(classes)
-    if len(class_sizes) * min_cell > filled + empty:  # so many classes explain anything
+    has_tiny_classes = len(class_sizes) * min_cell > filled + empty
+    if has_tiny_classes:  # they would explain any pattern of missing values
         return False
     filled_shares = np.bincount(classes, weights=~is_missing) / class_sizes
-    if filled_shares[classes].var() >= EXPLAINED * is_missing.var():
+    explained_variance = filled_shares[classes].var()
+    if explained_variance >= EXPLAINED * is_missing.var():
         return True
     sizes_with_values = class_sizes[filled_shares > 0]
     if len(sizes_with_values) != 1:
         return False
-    log_probability = filled * math.log(sizes_with_values[0] / len(labels))
+    # All values lie in one class. By chance, that happens with the probability class_share ** filled.
+    class_share = sizes_with_values[0] / len(labels)
+    log_probability = filled * math.log(class_share)
     return log_probability < math.log(CHANCE)
 
 
@@ -73,11 +78,12 @@ def _relation(values: Array, labels: Array, min_cell: int) -> Leak | None:
         return None
     pairs = np.unique(level_codes * len(classes) + class_codes)
     determines_label = len(pairs) == len(levels)
-    if determines_label and 4 * len(levels) <= len(values):  # values that never recur determine anything
+    do_values_recur = 4 * len(levels) <= len(values)  # values that never recur would determine any label
+    if determines_label and do_values_recur:
         return Leak.REPEATS if len(levels) == len(classes) else Leak.SEPARATES
-    if values.dtype.kind != "f":
+    if not _are_numbers(values):
         return Leak.NONE
-    if labels.dtype.kind == "f":
+    if _are_numbers(labels):
         return _linear_relation(values, labels)
     # If thresholds separate the classes, each class is one run in the order of the values.
     class_changes = np.count_nonzero(np.diff(class_codes[np.argsort(values)]))
@@ -86,9 +92,14 @@ def _relation(values: Array, labels: Array, min_cell: int) -> Leak | None:
     return Leak.NONE
 
 
+def _are_numbers(values: Array) -> bool:
+    return values.dtype.kind == "f"
+
+
 def _linear_relation(values: Array, labels: Array) -> Leak:
     with np.errstate(all="ignore"):
-        unexplained = 1 - abs(np.corrcoef(values, labels)[0, 1])
+        correlation = np.corrcoef(values, labels)[0, 1]
+        unexplained = 1 - abs(correlation)
     if unexplained < 1e-12:
         return Leak.REPEATS
     if unexplained < 1e-4:

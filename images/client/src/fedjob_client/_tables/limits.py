@@ -22,7 +22,7 @@ from fedjob_protocol.algorithms import Algorithm, DisclosureError, State
 REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
 
 EncodedColumn: TypeAlias = tuple[str, Array, Array | None]
-"""The key of a column, its values as a model sees them, and the patient of each value."""
+"""The key (normalised name) of a column, its values as a model sees them, and the patient of each value."""
 
 _log = logging.getLogger(__name__)
 
@@ -36,12 +36,12 @@ def check_parameters(algorithm: str, parameters: int) -> None:
 
 def objections(algorithm: Algorithm, rows: PreparedRows, preparation: Preparation, limits: Disclosure) -> list[str]:
     """Return the algorithm's reason, if it has one, to refuse its first step."""
-    site = JoiningSite(rows, smallest_group(limits), limits.max_parameter_ratio)
+    site = JoiningSite(table=rows, min_cell=smallest_group(limits), max_parameter_ratio=limits.max_parameter_ratio)
     try:
         algorithm.check_disclosure(State(preparation=preparation), site)
     except DisclosureError as error:
         return [str(error)]
-    except Exception:  # noqa: BLE001 - it may need the model, or other levels; each round checks again
+    except Exception:  # noqa: BLE001 - the check may need a model or all sites' levels; each round repeats it
         _log.debug("cannot check the algorithm's disclosure before round 1", exc_info=True)
     return []
 
@@ -69,6 +69,7 @@ def check_limits(
                 refused_keys.add(key)
     reasons = list(broken_rules)
     if refused_keys:
+        # The remedy is stated once, at the end.
         reasons = [reason.removesuffix(f"; {REMEDY}") for reason in reasons]
         reasons.append(small_groups_rule(refused_keys, limits.min_cell, unit))
         reasons.append(REMEDY)

@@ -21,7 +21,7 @@ _CODES: Final = frozenset({-1, *_POSITIVE_CODES, *(-code for code in _POSITIVE_C
 _TAIL: Final = 10
 """The number of extreme values whose spacing shows how far a further one may lie."""
 _HEAP: Final = 3
-"""The number of rows with one extreme value that is unlikely to be chance."""
+"""So many rows with the same extreme value are a *heap*, which is unlikely to be chance."""
 
 
 def missing_code_rows(numbers: Array) -> int:
@@ -34,7 +34,8 @@ def missing_codes(numbers: Array) -> list[float]:
     codes: set[float] = set()
     for sign, rows in _coded_ends(numbers):
         if rows:
-            extremes = sign * np.sort(sign * numbers)[-rows:]
+            outward = np.sort(sign * numbers)  # the coded end comes last
+            extremes = sign * outward[-rows:]
             codes.update(extremes.tolist())
     return sorted(codes)
 
@@ -61,8 +62,9 @@ def _count_coded_rows(numbers: Array, sign: int) -> int:
             break
         rows = int(counts[position:].sum())
         other_rows = len(numbers) - rows
-        if other_rows < max(rows, _TAIL):
+        if other_rows < max(rows, _TAIL):  # the other rows must be at least half, and enough to show their spacing
             break
+        # A lone 7 or 88 is probably a measurement, unlike a lone 99 or 888.
         is_typical = rows >= _HEAP or code in _NINES or code > 100
         if is_typical and _is_isolated(code, rows, values[:position], counts[:position]):
             coded_rows = rows
@@ -71,21 +73,33 @@ def _count_coded_rows(numbers: Array, sign: int) -> int:
 
 def _is_isolated(code: float, rows: int, values: Array, counts: Array) -> bool:
     """Return whether a code lies apart from the distinct ``values`` below it, which have ``counts`` rows each."""
-    distance = code - values[-1]
-    value_range = values[-1] - values[0]
-    if code < 10 and len(values) < _TAIL:  # unlike a count, a list of codes ends abruptly
-        is_list = len(values) > 1 and (np.diff(values) == 1).all()
-        is_abrupt = counts[-1] >= MIN_CELL and (rows >= _HEAP or len(values) <= 3)
-        return bool(is_list and distance >= 4 and (is_abrupt or rows >= MIN_CELL))
+    largest = values[-1]
+    distance = code - largest
+    value_range = largest - values[0]
+    is_short_scale = code < 10 and len(values) < _TAIL
+    if is_short_scale:
+        # Grades from 1 to 4 end with many rows, so a 9 is a code. A count, as of children, thins out and may reach 9.
+        is_consecutive = len(values) > 1 and (np.diff(values) == 1).all()
+        is_largest_common = counts[-1] >= MIN_CELL
+        ends_abruptly = is_largest_common and (rows >= _HEAP or len(values) <= 3)
+        is_code_common = rows >= MIN_CELL
+        if not is_consecutive or distance < 4:
+            return False
+        return bool(ends_abruptly or is_code_common)
     if distance > 5 * value_range:
-        return bool(value_range or code > 100)
+        # Any number is far from a constant, so beside one only a long code such as 999 counts.
+        is_constant = value_range == 0
+        return not is_constant or code > 100
     if len(values) < _TAIL:
         return False
-    tail = np.repeat(values[-_TAIL:], np.minimum(counts[-_TAIL:], _TAIL))[-_TAIL:]
+    repeats = np.minimum(counts[-_TAIL:], _TAIL)
+    tail = np.repeat(values[-_TAIL:], repeats)[-_TAIL:]  # the largest rows, with ties
     # The step from the largest value of an exponential tail to the next is about the mean excess in that tail.
     mean_excess = tail.mean() - tail[0]
     mean_spacing = np.diff(values[-_TAIL:]).mean()
     steps = distance / max(mean_excess, mean_spacing)
-    if rows >= _HEAP:
+    if rows >= _HEAP:  # the more rows share the code, the nearer it may lie
         return bool(steps > 1.5 and rows * steps > 10)
-    return bool(steps > 10 and (distance > value_range or values[-1] <= 0))
+    has_other_sign = largest <= 0  # such as -1 among positive numbers
+    is_implausible = distance > value_range or has_other_sign
+    return bool(steps > 10 and is_implausible)

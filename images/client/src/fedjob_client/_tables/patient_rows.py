@@ -31,13 +31,15 @@ def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -
     Without repeated patients, it is 0 for a table whose column ``group`` proves that, and otherwise ``None``.
     """
     if not has_repeats(train.patients) and not has_repeats(test.patients):
-        if site.design.data_set or site.settings.group is None:
+        is_images_or_texts = bool(site.design.data_set)
+        if is_images_or_texts or site.settings.group is None:
             return None
         return 0
+    few_patients = max(limits.min_cell, MIN_CELL)  # the site's limit, but at least the default one
     most = 1.0
     for cells, patients in _reported_groupings(site, train, test, limits):
         patient_counts = patients_by_code(cells, patients)
-        is_small = (patient_counts > 0) & (patient_counts < max(limits.min_cell, MIN_CELL))
+        is_small = (patient_counts > 0) & (patient_counts < few_patients)
         rows_per_patient = np.bincount(cells)[is_small] / patient_counts[is_small]
         most = rows_per_patient.max(initial=most)
     power_of_two = 1 << math.ceil(math.log2(most))
@@ -49,7 +51,7 @@ def _reported_groupings(site: SiteTable, train: Rows, test: Rows, limits: Disclo
     data_use = site.data_use
     yield from data_use.reported_counts(train, test)
     patients = train.patients
-    arms = data_use.reported_arms()
+    arms = data_use.reported_arms()  # such as treated and control, if the report describes them apart
     for variable in data_use.reported_variables(train, withheld_columns(site, limits.min_cell)):
         for cells in _cells_of_variable(variable, patients):
             yield Grouping(cells, patients)
@@ -67,5 +69,6 @@ def _cells_of_variable(variable: Variable, patients: Array | None) -> Iterator[A
         yield cells_of([values])
         return
     is_usual = values == usual_value(values[is_known], patients_of(patients, is_known))
-    if 2 * is_usual.sum() > is_known.sum():  # the mean then tells the others
+    is_usual_in_most_rows = 2 * is_usual.sum() > is_known.sum()
+    if is_usual_in_most_rows:  # the mean then gives the sum of the other rows, so these form a cell
         yield (is_usual | is_missing).astype(int)

@@ -14,10 +14,11 @@ from fedjob_protocol._tables.summary import Kind
 
 
 def personal_columns(site: SiteTable) -> dict[str, str]:
-    """Return what each unconfirmed personal column seems to hold, by its key."""
+    """Return what each unconfirmed personal column seems to hold, by its key, which is its normalised name."""
     contents = {}
     for column in site.features:
-        if column.kind in (Kind.NUMBER, Kind.CATEGORY) and (content := personal_content(column)):
+        can_be_input = column.kind in (Kind.NUMBER, Kind.CATEGORY)
+        if can_be_input and (content := personal_content(column)):
             contents[column.key] = content
     if not contents:
         return {}
@@ -27,7 +28,8 @@ def personal_columns(site: SiteTable) -> dict[str, str]:
 
 def personal_warnings(site: SiteTable) -> Iterator[str]:
     """Yield a warning if a job uses personal columns. It quotes no cell."""
-    if columns := [f"{key[:40]!r} ({content})" for key, content in personal_columns(site).items()]:
+    columns = [f"{key[:40]!r} ({content})" for key, content in personal_columns(site).items()]
+    if columns:
         problem = "the job uses columns that seem to be personal, and its results can show their values"
         remedy = "list them in data.parameters.ignore, or to keep them, in categorical or numeric"
         yield f"{problem}: {shortened(columns, 6)}; {remedy}"

@@ -24,7 +24,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
 
 _BLOCK_CELLS: Final = 1 << 21
-"""Inputs that are built at a time: a column with many values has as many indicators."""
+"""The most input values that are built at a time. A category with many levels makes the matrix very wide."""
 _CELL_REMEDY: Final = "correct the cell, or leave it empty if the value is unknown"
 
 
@@ -35,14 +35,16 @@ def read_rows(
     preparation: Preparation,
     id_column: str | None = None,
 ) -> Table:
-    """Return the rows of one file, or of a list of objects; ``parameters`` are those of the job's data.
+    """Return the rows of one file, or of the ``given`` JSON objects. ``parameters`` are the job's ``data.parameters``.
 
     Raises:
         DataError: They cannot be read, or lack the column that identifies them.
     """
+    # The job's rules in ``recode`` may name columns that new rows lack, such as the label. They then stay idle.
     wanted = replace(wanted_by(preparation), allows_idle_rules=True, cell_remedy=_CELL_REMEDY)
     if id_column is not None:
-        wanted = replace(wanted, verbatim=name_key(id_column), groups=frozenset({name_key(id_column)}))
+        id_key = name_key(id_column)
+        wanted = replace(wanted, verbatim=id_key, groups=frozenset({id_key}))  # `Table.verbatim` then has the ids
     table = _read(given, files, parameters, preparation, wanted)
     if id_column is not None and table.verbatim is None:
         problem = f"has no column {id_column!r} to identify the rows"
@@ -53,7 +55,7 @@ def read_rows(
 def _read(
     objects: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation, wanted: Wanted
 ) -> Table:
-    # The other settings describe how a site saved its file, not this one.
+    # Only these settings apply to new rows. The others, such as the delimiter, describe how a site saved its file.
     shared = {name: parameters[name] for name in ("missingValues", "columns", "recode") if name in parameters}
     if parameters.get("recodeInputs") is not None:
         shared["recode"] = parameters["recodeInputs"]
@@ -81,7 +83,7 @@ def _names(settings: FileFormat, preparation: Preparation, width: int) -> tuple[
     """Return the names for a file without a header: those of the sites' files, with or without the outcome."""
     names = settings.columns
     outcome = {preparation.design.label, preparation.design.time}
-    if names is None and preparation.width is not None:
+    if names is None and preparation.width is not None:  # the sites' columns had no names, only positions
         names = tuple(map(str, range(preparation.width)))
     if names is None or len(names) == width:
         return names
@@ -92,7 +94,7 @@ def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[st
     """Return the fields of the response for some rows, with notes on the cells that were replaced."""
     preparation = trainer.preparation
     assert preparation is not None
-    takes_float32 = preparation.design.outcome is Outcome.CLASSES or preparation.is_raw
+    takes_float32 = preparation.design.outcome is Outcome.CLASSES or preparation.is_raw  # raw: not standardised
     dtype = np.float32 if takes_float32 else np.float64
     block_count = 1 + table.rows * len(preparation.terms) // _BLOCK_CELLS
     blocks = []
@@ -116,7 +118,8 @@ def predict_held_out(trainer: TableTrainer, params: Params, count: int) -> dict[
     assert trainer.dataset is not None
     test = trainer.dataset.test
     response = _answer(np.asarray(trainer.predict(params, test.x[:count])), preparation)
-    if not preparation.design.time:
+    is_survival_model = bool(preparation.design.time)
+    if not is_survival_model:
         response["labels"] = _answer(test.y[:count], preparation)["outputs"]
     return response
 
@@ -128,7 +131,8 @@ def _answer(outputs: Array, preparation: Preparation) -> dict[str, Any]:
     if preparation.design.outcome is not Outcome.CLASSES:
         return {"outputs": (preparation.mean + preparation.scale * outputs).tolist()}
     classes: list[Any] = list(preparation.classes)
-    if all(name.removeprefix("-").isdecimal() for name in classes):
+    are_integers = all(name.removeprefix("-").isdecimal() for name in classes)
+    if are_integers:
         classes = [int(name) for name in classes]
     are_probabilities = outputs.shape[1:] == (len(classes),)
     if are_probabilities:

@@ -5,6 +5,9 @@ encode alike. A number is standardised, and a missing one becomes the mean. A ca
 but the first, and a missing value becomes the most frequent level; a single indicator is standardised too.
 
 With age (mean 60, scale 10) and stage (I, II, III), the row (70, III) has the inputs [1, 0, 1].
+
+The preparation has a *feature* for each column, named by a normalised *key*, and a *term* for each input. A *raw*
+preparation, as for trees, neither standardises nor fills in.
 """
 
 from collections.abc import Iterator
@@ -40,8 +43,8 @@ def wanted_by(preparation: Preparation) -> Wanted:
     """Return the settings that read the model's columns, and no others."""
     keys = frozenset(feature.key for feature in needed(preparation))
     numeric = frozenset(feature.key for feature in preparation.features if feature.levels is None)
-    names = frozenset(key for key in keys if not key.isdecimal())
-    return Wanted(expected=names, only=keys, numeric=numeric, categorical=keys - numeric)
+    header_names = frozenset(key for key in keys if not key.isdecimal())  # a number is a column's position
+    return Wanted(expected=header_names, only=keys, numeric=numeric, categorical=keys - numeric)
 
 
 def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
@@ -61,7 +64,9 @@ def _inputs(
     entries = _entries(table, rows, preparation)
     width = len(preparation.terms)
     column_count = len(preparation.inputs)
-    if may_be_sparse and width > _SPARSE_RATIO * column_count and len(rows) * width > _SPARSE_CELLS:
+    is_mostly_zero = width > _SPARSE_RATIO * column_count
+    is_large = len(rows) * width > _SPARSE_CELLS
+    if may_be_sparse and is_mostly_zero and is_large:
         positions = np.empty((len(rows), column_count), np.int32)
         values = np.empty((len(rows), column_count), dtype)
         for column, (position, value) in enumerate(entries):
@@ -101,7 +106,7 @@ def _positions(column: Column, feature: Feature) -> Array:
     """Return each row's position among the model's levels."""
     position_of = {level: position for position, level in enumerate(feature.levels or ())}
     most_frequent = position_of.get(feature.usual or "", 0)
-    unknown = position_of.get(OTHER, most_frequent)
+    unknown = position_of.get(OTHER, most_frequent)  # OTHER is the level that pools all rare values
     positions = [position_of.get(key_among(level, position_of), unknown) for level in column.levels]
     lookup = np.array([*positions, most_frequent])  # a missing value has the code -1
     return np.asarray(lookup[column.values])
@@ -147,7 +152,7 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, 
         rows.refuse(rows.label, y < 0, f"is not among the model's labels ({shortened(preparation.classes, 8)})")
     if design.time is not None:
         times = rows.table.columns[design.time].values[rows.numbers]
-        y = survival_labels(times, y == 1)
+        y = survival_labels(times, has_event=y == 1)
     x = _inputs(rows.table, rows.numbers, preparation, dtype, may_be_sparse=may_be_sparse)
     return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms), patients=rows.patients)
 
@@ -173,6 +178,7 @@ def continued(stored: Preparation | None, surveyed: Preparation | None) -> Prepa
     if stored.design.outcome != surveyed.design.outcome or stored.classes != surveyed.classes:
         problem = f"its model has the classes {list(stored.classes)}, the tables {list(surveyed.classes)}"
         raise ArchitectureError(f"model.initFrom: {problem}; use the same model and data.parameters.classes")
-    if stored.has_fixed_dispersion != surveyed.has_fixed_dispersion:
+    has_same_family = stored.has_fixed_dispersion == surveyed.has_fixed_dispersion  # as far as a checkpoint tells
+    if not has_same_family:
         raise ArchitectureError("model.initFrom: its model is of another family; use the same model.name")
     return stored.model_copy(update={"design": surveyed.design, "class_weights": surveyed.class_weights})

@@ -2,7 +2,10 @@
 
 A summary omits each value that only a few patients have. If 3 smokers at one site and 40 at another were reported as
 40, the total would be wrong. So a client that the job's owner has started, and whose file the owner has anyway, also
-sends such counts. A member with its own policy never does.
+sends such counts. A client that a site runs under its own policy never does.
+
+The survey's `Question` lists the columns that the model leaves out, and as ``known`` the values that some site has
+named already.
 """
 
 from typing import Final
@@ -16,7 +19,7 @@ from fedjob_client._tables.statistics import usable
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Question, SiteSummary
 
 MAX_PARTS: Final = 100
-"""The most clients that may share a file. In smaller parts most values are rare, and a survey has no room for all."""
+"""The most clients of one file that send rare counts. In smaller parts most values are rare, which is too many."""
 
 
 def with_rare_counts(summary: SiteSummary, site: SiteTable, question: Question) -> SiteSummary:
@@ -32,7 +35,7 @@ def with_rare_counts(summary: SiteSummary, site: SiteTable, question: Question) 
         omitted = nameable - {level.key for level in summarised.levels}
         filled = train.where(~gaps(column))
         counts = np.bincount(column.values[filled.numbers].astype(int)).tolist()
-        levels = column.levels or (NO, YES)
+        levels = column.levels or (NO, YES)  # a column of numbers has rare levels only if all are 0 or 1
         rare_rows = {key: rows for key, rows in zip(levels, counts, strict=False) if rows and key in omitted}
         return summarised.model_copy(update={"rare_rows": rare_rows})
 

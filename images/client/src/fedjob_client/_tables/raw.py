@@ -40,14 +40,15 @@ def raw_inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
     """Return the inputs in float32, with the shape (rows, columns)."""
     columns = list(raw_columns(table, preparation))
     x = np.empty((len(rows), len(columns)), np.float32)
-    block_size = max(_BLOCK_CELLS // max(len(columns), 1), 1024)
+    rows_in_cache = _BLOCK_CELLS // max(len(columns), 1)
+    block_size = max(rows_in_cache, 1024)
     for start in range(0, len(rows), block_size):
         block = x[start : start + block_size]
         block_rows = rows[start : start + block_size]
         with np.errstate(over="ignore"):
             for position, column in enumerate(columns):
                 block[:, position] = column.inputs(block_rows)
-        block.clip(-_LARGEST, _LARGEST, out=block)
+        block.clip(-_LARGEST, _LARGEST, out=block)  # numbers beyond float32 have become infinite
     return x
 
 
@@ -59,12 +60,13 @@ def raw_columns(table: Table, preparation: Preparation) -> Iterator[RawColumn]:
             category = as_category(column)
             yield RawColumn(category.values, _level_inputs(category, feature.levels))
         elif column.kind in (Kind.NUMBER, Kind.EMPTY):
-            yield RawColumn(column.values, None)
+            yield RawColumn(column.values, level_inputs=None)
         else:
             raise ColumnError(f"column {feature.key!r} has no numbers, unlike at the other sites; code it alike")
 
 
 def _level_inputs(category: Column, model_levels: Sequence[str]) -> Array:
+    """Return `RawColumn.level_inputs`. An unknown level joins the model's pool of rare values, or counts as missing."""
     position_of = {level: float(position) for position, level in enumerate(model_levels)}
     unknown = position_of.get(OTHER, np.nan)
     positions = [position_of.get(key_among(level, position_of), unknown) for level in category.levels]

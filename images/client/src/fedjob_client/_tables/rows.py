@@ -2,7 +2,10 @@
 
 The client passes a `PreparedRows` to an algorithm's ``contribute`` and ``check_disclosure``. It shows only the columns
 of the model's *preparation*, the encoding that all sites share, so a category has the same codes everywhere.
-`fedjob_protocol.algorithms.Site` documents each member for the authors of algorithms.
+`fedjob_protocol.algorithms.Site` documents each attribute for the authors of algorithms.
+
+A *code* is a value's position among the levels of its category, or -1 if missing. A *role* is the label, the time
+or the event. In a job without a model these are ordinary columns, which ``design.roles`` names.
 """
 
 from collections.abc import Iterator, MutableMapping
@@ -50,6 +53,7 @@ class PreparedRows:
         return self._rows.patients
 
     def numbers(self, column: str) -> Array:
+        """Return a column in the file's units, with NaN for a missing value."""
         cells = self._column(column)
         if cells.kind is not Kind.CATEGORY and not self._preparation.feature(column).levels:
             return np.asarray(cells.values[self._rows.numbers])
@@ -60,8 +64,9 @@ class PreparedRows:
         raise AlgorithmError(f"site.table: column {column!r} has categories, not numbers; use codes or indicators")
 
     def codes(self, column: str) -> Array:
+        """Return each row's code. A column of numbers has codes only if all are 0 or 1."""
         cells = self._column(column)
-        with _naming_errors():
+        with _as_algorithm_errors():
             levels = self._preparation.levels(column)
         if cells.kind is not Kind.CATEGORY:
             cells = as_category(cells)
@@ -70,11 +75,14 @@ class PreparedRows:
         return self._positions(cells, levels)
 
     def indicators(self, column: str) -> Array:
+        """Return the one-hot matrix of a category, with the shape (rows, levels)."""
         codes = self.codes(column)
-        return np.asarray(codes[:, None] == np.arange(len(self._preparation.levels(column))), dtype=np.float64)
+        level_count = len(self._preparation.levels(column))
+        return np.asarray(codes[:, None] == np.arange(level_count), dtype=np.float64)
 
     @property
     def outcome(self) -> Array:
+        """The label of each row: 0 or 1 with ``positive``, and otherwise its code or its number."""
         cells = self._role("label")
         if self._design.positive:
             return self._yes_or_no(cells)
@@ -94,6 +102,7 @@ class PreparedRows:
         return self._yes_or_no(self._role("event"))
 
     def design_matrix(self, *, fill: bool = False) -> Array:
+        """Return the standardised inputs. Missing values are NaN, unless they are filled in as for a training."""
         table = self._rows.table
         rows = self._rows.numbers
         x = inputs(table, rows, self._preparation)
@@ -120,10 +129,11 @@ class PreparedRows:
         return self._family
 
     def _column(self, name: str) -> Column:
-        with _naming_errors():
+        with _as_algorithm_errors():
             key = self._preparation.feature(name).key
         cells = column_of(self._rows.table, key, "that the algorithm needs")
-        if cells.kind in UNUSABLE or key == self._design.label:  # the server writes the preparation
+        # The server writes the preparation, so it could list an identifier, or the label with all its rare values.
+        if cells.kind in UNUSABLE or key == self._design.label:
             raise AlgorithmError(f"site.table: this site does not offer the column {name!r}")
         return cells
 
@@ -149,14 +159,15 @@ class PreparedRows:
         """Return each row's position among the levels of all sites, or -1 for a missing value."""
         position_of = {level: position for position, level in enumerate(levels)}
         invalid = len(levels)
-        if OTHER in position_of:
+        if OTHER in position_of:  # the level that pools all rare values
             unknown = position_of[OTHER]
         elif self._preparation.is_raw and cells.key != self._design.label:
-            unknown = -1  # a warm start keeps the levels of its model, to which a new value is a missing one
+            unknown = -1  # trees that continue an earlier model keep its levels, and take a new value as missing
         else:
             unknown = invalid
         positions = [position_of.get(key_among(level, position_of), unknown) for level in cells.levels]
-        codes: Array = np.array([*positions, -1])[cells.values[self._rows.numbers]]
+        lookup = np.array([*positions, -1])  # the code -1 selects the last entry
+        codes: Array = lookup[cells.values[self._rows.numbers]]
         if (codes == invalid).any():
             raise AlgorithmError(f"site.table: column {cells.key!r} has a value that the survey lacks; start a new job")
         return codes
@@ -187,7 +198,8 @@ def smallest_group(limits: Disclosure) -> int:
 
 
 @contextmanager
-def _naming_errors() -> Iterator[None]:
+def _as_algorithm_errors() -> Iterator[None]:
+    """Turn the preparation's complaint about a column into an error for the algorithm's author."""
     try:
         yield
     except ValueError as error:

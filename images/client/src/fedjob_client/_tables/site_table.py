@@ -3,6 +3,9 @@
 A client builds one `SiteTable` when it loads a job. The survey, the site's checks and the trainer all start from it.
 Its `Design` holds the settings in which all sites must agree, such as the label. A workload that reads a file in
 another way subclasses it.
+
+A *member* is a client that a site runs, and its *offer* has the terms of the site's policy for this file. A *key* is a
+column's normalised name. A *small group* is a value that too few patients have for its count to leave the site.
 """
 
 from collections.abc import Iterable, Sequence
@@ -52,7 +55,7 @@ class SiteTable:
         config: The data set, and this client's part of it.
         model: Name of the built-in model; ``None`` for a custom trainer.
         kinds: Columns whose kind the model has fixed already.
-        shared: Cache of a host, which reads and divides the files once for all its clients.
+        shared: The cache of a process with many clients, which reads and divides the files once for all of them.
 
     Raises:
         ClientError: A file cannot be read, or does not fit the settings.
@@ -82,7 +85,7 @@ class SiteTable:
         self._traits = model_traits(model)
         self._offer = offer_of(self.config)
         settings = table_settings(self.config)
-        check_not_member(settings.user, self._offer)
+        check_not_member(settings.user, self._offer)  # dividing by user is only for simulations
         self.settings = self._checked_settings(settings)
 
         table, self.design = cache.once("table", lambda: self._read(path_of(self.config), kinds or Wanted()))
@@ -132,7 +135,11 @@ class SiteTable:
         train = self.train.complete(required)
         test = self.test.complete(required)
         if not len(train.numbers):
-            emptiest = max(required, key=lambda key: gaps(train.table.columns[key]).sum(), default=self.design.label)
+
+            def missing_count(key: str) -> int:
+                return int(gaps(train.table.columns[key]).sum())
+
+            emptiest = max(required, key=missing_count, default=self.design.label)
             problem = f"has no complete row to train on; most gaps are in column {emptiest!r}"
             if required:
                 problem += "; list it in data.parameters.ignore, or use missing: Fill"
@@ -149,7 +156,8 @@ class SiteTable:
             return
         if len(set(design.classes)) < len(design.classes):
             raise SettingsError("data.parameters.classes: two entries mean the same label; remove one")
-        if design.time is not None and design.positive is None:  # such events were checked to be yes or no
+        has_yes_no_events = design.time is not None and design.positive is None
+        if has_yes_no_events:  # they were checked when the rows were selected
             return
         problem = f"is not in data.parameters.classes; add it there, or {RECODE_REMEDY}"
         for rows in parts:
@@ -178,7 +186,8 @@ class SiteTable:
         if self.settings.test_path is not None:
             path = Path(self.settings.test_path)
             is_same_file = path.resolve() == path_of(self.config).resolve()  # as for an evaluator with its own data
-            if table.split is None or not is_same_file:
+            is_test_set_stated = is_same_file and table.split is not None  # `split_rows` has found it
+            if not is_test_set_stated:
                 test = self._labelled(read_test_table(path, table, self.settings, self._offer))
                 without_label += test.table.rows - len(test.numbers)
             if not is_same_file:
@@ -195,7 +204,8 @@ class SiteTable:
         if self.design.outcome is Outcome.NONE:
             return rows_without_model(table, self.design)
         rows = labelled_rows(table, self.design, self._model)
-        if self._offer is None:
+        is_member = self._offer is not None
+        if not is_member:  # a member checks later; see `check_classes`
             self.check_classes(rows)
         return rows
 
@@ -203,6 +213,6 @@ class SiteTable:
         """Narrow the rows to this client's part of a shared file."""
         self.train = replace(self.train, numbers=self.train.numbers[train_parts.of(scheme)])
         self.test = replace(self.test, numbers=self.test.numbers[test_parts.of(scheme)])
-        if scheme.index:  # the first client counts the rows that no client has
+        if scheme.index > 0:  # only the first client reports the rows that no client has
             self.without_label = 0
             self.unreadable = 0

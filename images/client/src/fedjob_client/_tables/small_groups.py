@@ -1,8 +1,9 @@
-"""Find the columns by which a job could single out rows of a member's table.
+"""Find the columns by which a job could single out rows at a *member*, a client that a site runs.
 
 A column has a *small group* if fewer than ``statistics.minCell`` patients have one of its levels, differ from its
 usual number, or have any value in it. A member refuses a model with such a column, since sums or gradients would show
 these patients. The `Offer` says which settings the job has chosen, and which the site's policy.
+Columns are named by their *keys*, or normalised names.
 
 The result never depends on whether a value that the job names is among the rare ones: a refusal would confirm it.
 """
@@ -20,10 +21,11 @@ from fedjob_protocol._tables.summary import Outcome
 
 def small_groups(site: SiteTable, train: Rows, inputs: Iterable[Column], offer: Offer) -> set[str]:
     """Return the keys of those inputs and outcomes that have a small group in the training rows."""
-    if offer.min_cell == 1:
+    allows_small_groups = offer.min_cell == 1
+    if allows_small_groups:
         return set()
     design = site.design
-    columns = [column for column in inputs if column.key not in site.only_described]
+    columns = [column for column in inputs if column.key not in site.only_described]  # see `withheld_columns`
     columns.append(train.outcome)
     if design.time is not None:
         columns.append(train.table.columns[design.time])
@@ -41,12 +43,13 @@ def withheld_columns(site: SiteTable, min_cell: int) -> set[str]:
 
 def _has_small_group(column: Column, rows: Rows, min_cell: int) -> bool:
     filled = rows.where(~gaps(column))
-    is_rarely_filled = len(filled.numbers) < len(rows.numbers) and 0 < filled.patient_count < min_cell
+    has_missing_values = len(filled.numbers) < len(rows.numbers)
+    is_rarely_filled = has_missing_values and 0 < filled.patient_count < min_cell
     return is_rarely_filled or singles_out(column.values[filled.numbers], min_cell, filled.patients)
 
 
 def _could_pick_rare_label(site: SiteTable, train: Rows, offer: Offer) -> bool:
-    """Return whether the job is unsafe for some choice of the rare labels, given the common ones."""
+    """Return whether the job's ``positive`` or ``classes`` could isolate a rare label, whichever labels are rare."""
     label = train.label
     sizes = patients_by_code(label.values[train.numbers], train.patients)
     counts = zip(label.levels, sizes.tolist(), strict=False)
@@ -55,10 +58,15 @@ def _could_pick_rare_label(site: SiteTable, train: Rows, offer: Offer) -> bool:
     if not rare:
         return False
     positive = site.design.positive
-    if positive is None or "classes" in offer.chosen:  # a rare label is a class, or the job's list would test for it
+    set_by_job = offer.chosen
+    if positive is None:  # each rare label is a class of its own
         return True
-    if "positive" not in offer.chosen:  # the site itself has divided the labels into yes and no
+    if "classes" in set_by_job:  # the error for an unlisted label would tell whether the job has guessed them all
+        return True
+    if "positive" not in set_by_job:  # the site itself has divided the labels into yes and no
         return False
-    # The rare labels hide among the common ones only if these are on both sides, and have most patients.
+    # The rare labels are hidden only if both yes and no include a common label, and common labels have most patients.
     sides = {level in positive for level in common}
-    return len(sides) < 2 or 2 * sum(common.values()) < int(sizes.sum())
+    are_common_on_both_sides = len(sides) == 2
+    are_common_in_majority = 2 * sum(common.values()) >= int(sizes.sum())
+    return not (are_common_on_both_sides and are_common_in_majority)

@@ -2,7 +2,8 @@
 
 `TableTrainer` has one `TableSource`. The source reads the file on first use, and again if the model needs a column in
 another kind than the reader has guessed. It does not decide whether the site accepts the job: `TableGuard` does.
-A *preparation* is the encoding of rows that all sites share. It arrives with the model.
+A *preparation* is the encoding of rows that all sites share. It follows from the *survey*, the exchange of column
+summaries before round 1, and arrives with the model. A *member* is a client that a site runs under its own policy.
 """
 
 from collections.abc import Iterable
@@ -58,10 +59,13 @@ class TableSource:
         self.context = job.context
         self.limits = job.limits
         self.algorithm = job.algorithm
-        self.traits = (job.algorithm or config).traits
-        self.model_name = None if config.trainer else config.model.name
-        self.family = None if config.trainer else family_of(config.model)
+        self.traits = job.algorithm.traits if job.algorithm else config.traits
+        has_custom_trainer = bool(config.trainer)
+        self.model_name = None if has_custom_trainer else config.model.name
+        self.family = None if has_custom_trainer else family_of(config.model)
+        """The likelihood of a built-in regression."""
         self.offer = offer_of(config.data)
+        """The terms of a member's policy for this file; ``None`` if the job's owner has the file."""
 
     @cached_property
     def site(self) -> SiteTable:
@@ -90,11 +94,14 @@ class TableSource:
         return train
 
     def count_without_summary(self) -> int | None:
-        """Return the number of training rows, if the client may start without a summary and a member's checks."""
+        """Return ``None``, so that the client summarises and checks its table at its start.
+
+        A subclass that needs neither returns the number of training rows.
+        """
         return None
 
     def settle_label(self, outcome: Outcome) -> None:
-        """Follow the survey's choice between classes and values. Most models leave it no such choice."""
+        """Take the label for classes or for values, as the survey decides. Most models leave it no such choice."""
 
     def summarise(self, question: Question) -> SiteSummary:
         """Summarise the table within the site's limits."""
@@ -103,7 +110,7 @@ class TableSource:
     def table_for(self, preparation: Preparation) -> SiteTable:
         """Return the table as a model needs it. Raise `ClientError` if it does not fit, as after a missed survey."""
         data_set = preparation.design.data_set
-        if data_set:
+        if data_set:  # images or texts
             raise ArchitectureError(f"the model was trained on the data set {data_set}, but this client has a table")
         kinds = self._corrected_kinds(preparation)
         if kinds is not None:
@@ -120,7 +127,8 @@ class TableSource:
         """Encode some rows for a trainer."""
         trains_classifier = preparation.design.outcome is Outcome.CLASSES and self.traits.trains
         dtype = np.float32 if trains_classifier else np.float64
-        return examples(rows, preparation, dtype, may_be_sparse=not self.config.trainer)
+        is_built_in = not self.config.trainer
+        return examples(rows, preparation, dtype, may_be_sparse=is_built_in)
 
     def substitutions(self, preparation: Preparation) -> Iterable[str]:
         """Describe the cells that the encoding replaces, for the site's own log."""

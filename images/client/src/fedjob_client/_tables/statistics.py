@@ -4,6 +4,9 @@ The `SiteSummary` that `summarise` returns is all that the survey learns of a ta
 for each column, and flags for likely mistakes. A value that fewer than ``statistics.minCell`` patients have is *rare*,
 and the summary says only that there is one. The operator may ask again with another `Question`, which lists the values
 that other sites have named and the columns that the model leaves out.
+
+The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no. A column *leaks* if it gives
+the label away. A *key* is a normalised name, and a *member* is a client that a site runs.
 """
 
 from collections.abc import Iterable, Iterator
@@ -137,11 +140,13 @@ class _Summariser:
         column = replace(column, values=column.values[self._train.numbers])
         known_levels = self._question.known.get(column.key, ())
         summary = summarise_column(column, labels, known_levels, self._min_cell, self._patients)
-        if self._has_outcome and summary.missing and summary.leak is not Leak.REPEATS:
+        may_leak_by_missing = self._has_outcome and summary.missing > 0
+        if may_leak_by_missing and summary.leak is not Leak.REPEATS:  # that would be the stronger finding
             outcome = self._train.outcome.values[self._train.numbers]
             if missing_values_leak(gaps(column), outcome, self._min_cell, self._patients):
                 summary = summary.model_copy(update={"leak": Leak.SEPARATES})
-        if self._names_all and summary.has_rare:  # also of yes and no, to which another site may add a third answer
+        # This includes columns of yes and no, since another site may have a third answer.
+        if self._names_all and summary.has_rare:
             summary = with_all_levels(summary, column)
         return summary.model_copy(update=self.inspection.fields(column, summary))
 
@@ -151,25 +156,30 @@ def _first_distinct(lines: Iterable[str]) -> tuple[str, ...]:
 
 
 def _warnings(site: SiteTable) -> Iterator[str]:
-    """Yield the reader's warnings, and those on inputs that seem to be personal or to state a split in codes."""
+    """Yield the reader's warnings, and those on inputs that seem to be personal or to mark training and test rows."""
     yield from site.train.table.warnings
     yield from site.test.table.warnings
     yield from personal_warnings(site)
-    if site.design.outcome is Outcome.NONE or site.train.table.split is not None:
+    has_model = site.design.outcome is not Outcome.NONE
+    has_stated_split = site.train.table.split is not None
+    if not has_model or has_stated_split:
         return
     for column in usable(site):
         if not has_split_title(column.key):
             continue
         category = as_category(column)
         cells = (category.levels[code] for code in category.values if code >= 0)
-        if sides := guessed_sides(column.key, cells):
-            yield CODED_AT_MEMBER if offer_of(site.config) else coded_split_warning(column.key, sides)
+        side_by_code = guessed_sides(column.key, cells)
+        if side_by_code:
+            is_member = offer_of(site.config) is not None  # its warning quotes no cell
+            yield CODED_AT_MEMBER if is_member else coded_split_warning(column.key, side_by_code)
 
 
 def _unused_split_column(site: SiteTable) -> str | None:
     """Return the key of a column that seems to mark test rows, if the job trains on them and may learn its name."""
     key = site.train.table.split_column
-    if key is None or site.design.data_set:
+    is_images_or_texts = bool(site.design.data_set)
+    if key is None or is_images_or_texts:
         return key
     if site.design.outcome is Outcome.NONE or not site.offers(key):
         return None
@@ -190,5 +200,6 @@ def _with_held_out_labels(label: ColumnSummary, test: Rows, question: Question, 
                 levels.append(Level(key=key, name=name[:MAX_KEY], rows=0))
         return label.model_copy(update={"levels": tuple(levels[:MAX_LEVELS])})
     has_rare = label.has_rare or bool(unnamed)
-    has_unknown = label.has_unknown or not unnamed.issubset(question.known.get(label.key, ()))
+    named_by_other_sites = question.known.get(label.key, ())
+    has_unknown = label.has_unknown or not unnamed.issubset(named_by_other_sites)
     return label.model_copy(update={"has_rare": has_rare, "has_unknown": has_unknown})

@@ -4,6 +4,9 @@ The number of a model's inputs depends on the categories of all sites, so no tra
 loaded. The client creates a `TableTrainer` instead. It answers the *survey*, the exchange of column summaries before
 round 1. Each model then brings a *preparation*, the encoding of rows that follows from the survey, and `prepare`
 creates the real trainer for it. A `TableSource` does the reading, and a `TableGuard` applies the site's rules.
+
+A *member* is a client that a site runs, and its *offer* has the terms of the site's policy for the file. A strict site
+keeps a *history* of the rows of its jobs, and refuses one that differs from an earlier one by only a few patients.
 """
 
 import logging
@@ -74,17 +77,18 @@ class TableTrainer:
         self._last_answer: tuple[Question, SiteSummary] | None = None
 
         self.workload_part = trainer_part_of(config, algorithm)
+        """The hooks of the job's workload, such as a study, which may read and check the table in its own way."""
         self._guard = self._open(TableJob(config, context, limits, algorithm))
         self.table_source = self._guard.source
         self.model_name = self.table_source.model_name
         self.traits = self.table_source.traits
 
-        load_libraries()
+        load_libraries()  # pyarrow may crash if a short-lived thread is the first to import it
         offer = self.table_source.offer
         if offer and offer.strict:
             self._guard.check_file(offer, offer.strict)
         if config.role is Role.EVALUATOR:
-            self.site  # noqa: B018 - reports errors at the start
+            self.site  # noqa: B018 - reading the table now reports its errors at the start
         elif config.role is Role.TRAINER:
             self._join()
 
@@ -92,11 +96,11 @@ class TableTrainer:
         return self.workload_part.open_table(job)
 
     def _join(self) -> None:
-        """Count the training rows, and check those of a member. A job waits for a site that refuses this early."""
+        """Count the training rows, and check those of a member. If a site refuses now, the job waits for it."""
         if differential(self.config.privacy, PrivacyUnit.RECORD):
             _check_single_records(self.site.train)
         self.num_examples = self.table_source.count_without_summary()
-        if self.num_examples is not None:
+        if self.num_examples is not None:  # the workload needs no summary yet
             return
         summary = self.summary(Question())
         self.num_examples = summary.rows
@@ -129,7 +133,7 @@ class TableTrainer:
 
     @property
     def is_newton(self) -> bool:
-        """The released name of the trait ``fits_regression``."""
+        """The trait ``fits_regression``, under the name that earlier releases gave it."""
         return self.traits.fits_regression
 
     @property
@@ -162,7 +166,7 @@ class TableTrainer:
 
     def _summarise(self, question: Question) -> SiteSummary:
         source = self.table_source
-        if question.has_values:
+        if question.has_values:  # all sites together show that the label is a quantity, and not classes
             source.settle_label(Outcome.VALUES)
         self._guard.record_rows(column.key for column in usable(self.site) if column.key not in question.left_out)
         summary = source.summarise(question)
@@ -241,7 +245,7 @@ class TableTrainer:
         return self.prepared.train(params, config)
 
     def derivatives(self, params: Mapping[str, Array]) -> Params:
-        """Return the sums for a step of Newton's method, for programs that use this released name."""
+        """Return the sums for a step of Newton's method. It exists for programs written against earlier releases."""
         rows = self.prepared_rows()
         class_weights = self.preparation.class_weights if self.preparation else None
         sums = rows.family.derivatives(*rows.examples, as_vector(params), class_weights)
@@ -250,7 +254,8 @@ class TableTrainer:
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the held-out rows; raise `ColumnError` if they are too few for their metrics to leave."""
         assert self.dataset is not None
-        # In an analysis, metrics that lack a few rows would give these away beside the totals of the report.
+        # A client of the job's owner sends the metrics of an analysis however few its rows are. If it left them out,
+        # a reader of the report could get them by subtracting the other sites' metrics from the totals.
         is_exempt = self.table_source.is_own_client and not self.traits.trains
         test = self.dataset.test
         has_few_patients = patient_total(len(test), test.patients) < self.limits.min_cell
@@ -272,7 +277,7 @@ def _check_single_records(train: Rows) -> None:
     if has_repeats(train.patients):
         problem = "protects single rows, but by data.parameters.group a patient has several"
         raise SettingsError(f"privacy.differential: unit Record {problem}; {remedy}")
-    if key := train.table.likely_group:
+    if key := train.table.likely_group:  # a column that looks like the id of a patient
         _log.warning("unit Record protects single rows, but by column %r patients have several; %s", key, remedy)
 
 

@@ -2,6 +2,8 @@
 
 A statistic is an exchange between rounds, such as the survey of tables or an evaluation. The runner passes an
 `AnsweringSite` to it. Its methods are the statistic's only way to the client's data, and each keeps the site's limits.
+
+The *job* is the client's configuration with its loaded trainer. A *member* is a client that a site runs.
 """
 
 import logging
@@ -51,7 +53,7 @@ class AnsweringSite:
         return self._with_provenance(self._table().summary(question))
 
     def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
-        """Return the declared columns, and the summary as integers by name."""
+        """Return the summary for a secure sum: the manifest's columns without figures, and the figures by name."""
         blank, sums = self._table().figures()
         return self._with_provenance(blank), sums
 
@@ -62,7 +64,8 @@ class AnsweringSite:
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Log the result of a check."""
-        # `fedjob run` repeats the warnings of the clients that it starts, which would name the site.
+        # Only a member logs this as a warning. `fedjob run` shows its clients' warnings to the coordinator, who must
+        # not learn which site a finding concerns.
         level = logging.WARNING if warnings and self.job.context.is_member else logging.INFO
         for line in warnings or ["nothing stands out here"]:
             _log.log(level, "%s, at %s: %s", title, self.job.config.name, line)
@@ -76,14 +79,20 @@ class AnsweringSite:
         assert self.model is not None
         task = EvaluateTask(**self.task.about_model(), batch_size=batch_size, parameters=dict(parameters))
         evaluation = partial(evaluation_of, self.job, site=self.policy, model=self.model, task=task)
-        is_compared = self.job.config.baseline and task.base.round > 0
-        view = with_baseline(self.job, self.policy, self.model, task, evaluation) if is_compared else evaluation()
+        compares_with_local_model = self.job.config.baseline and task.base.round > 0
+        if compares_with_local_model:
+            view = with_baseline(self.job, self.policy, self.model, task, evaluation)
+        else:
+            view = evaluation()
         self.recorder.evaluations.labels(outcome=view.state.value).inc()
         self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
         return view
 
     def _with_provenance(self, summary: SiteSummary) -> SiteSummary:
-        return summary.model_copy(update={"provenance": self.job.provenance.told}) if self.job.provenance else summary
+        """Add the fingerprints of the client's data and code, if it has taken any."""
+        if not self.job.provenance:
+            return summary
+        return summary.model_copy(update={"provenance": self.job.provenance.told})
 
     def _table(self) -> TableTrainer:
         table = self.job.table

@@ -23,22 +23,32 @@ from fedjob_protocol.training import TrainingConfig
 def completion(
     job: Loaded, base: LoadedModel, number: int, config: TrainingConfig, narrow: frozenset[str], meaning: Meaning | None
 ) -> Callable[[EncodedUpdate], EncodedUpdate]:
-    """At the end of a client's turn, return what completes its update. That may be called after the turn."""
-    state = job.keeper.summary()
+    """Return a function that completes a client's update. Call this right after its trainer has run.
+
+    Args:
+        job: The client's job with its trainer.
+        base: The model that the round started from.
+        number: The round.
+        config: The settings of the training.
+        narrow: The names of the tensors that are sent in 16 or 8 bits.
+        meaning: The signature of the client's classes and frozen weights, which the aggregator compares.
+    """
+    state_summary = job.keeper.summary()  # of what the trainer keeps between rounds
     provenance = job.provenance
     privacy = job.config.privacy
-    unread = unread_data(job.config.data, job.context.data)
+    unread_data_settings = unread_data(job.config.data, job.context.data)
 
     def complete(update: EncodedUpdate) -> EncodedUpdate:
         # Round after any noise or clipping. The update is clipped again when it is added, so the bound still holds.
         update = narrowed(update, base.params, narrow, config)
-        report = with_state(update.report, state)
+        report = with_state(update.report, state_summary)
         if meaning:
             report = report.model_copy(update={"meaning": meaning})
         if provenance:
             report = provenance.added_to(report, number)
-        if update.examples and unread:
-            report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
+        if update.examples and unread_data_settings:
+            unread_training_settings = report.unread or ()
+            report = report.model_copy(update={"unread": (*unread_data_settings, *unread_training_settings)})
         return replace(update, report=disclosed(report, privacy))
 
     return complete

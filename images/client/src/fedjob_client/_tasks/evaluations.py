@@ -22,10 +22,11 @@ from fedjob_protocol._numerics.sums import to_fixed
 
 def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: EvaluateTask) -> EvaluationView:
     """Evaluate a model with a client's trainer, in the worker's thread."""
-    check_evaluation(job.config)
+    check_evaluation(job.config)  # refuses metrics that would reveal what differential privacy hides
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
     check_preparation(job.config, trainer, model.preparation)
+    # The meaning is a signature of the trainer's classes and frozen weights, in which all clients have to agree.
     result, meaning = job.meaning.observed(trainer, lambda: evaluate(trainer, model, task))
     metrics, not_finite = result
     return EvaluationView(
@@ -43,7 +44,9 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: Ev
 
 def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:
     """Return the sums of a built-in model, if the site allows statistics and every metric that follows from them."""
-    if job.context.disclosure is None or job.config.trainer is not None:
+    allows_statistics = job.context.disclosure is not None
+    is_built_in = job.config.trainer is None
+    if not allows_statistics or not is_built_in:
         return None
     totals = getattr(job.current_trainer, "evaluation_sums", None)
     if not totals:
@@ -55,6 +58,8 @@ def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:
     except ValueError:  # the model has diverged, which its metrics show
         return None
     revealed = dict(pooled_metrics(sums))
-    if "yes" in sums:  # the sums of a binary classifier contribute to the pooled AUC; only the name matters here
+    is_binary_classifier = "yes" in sums
+    if is_binary_classifier:  # its sums also reveal the AUC; the policy looks only at the name
         revealed["auc"] = 0.0
-    return sums if site.shown(revealed) == revealed else None
+    allows_all_revealed = site.shown(revealed) == revealed
+    return sums if allows_all_revealed else None

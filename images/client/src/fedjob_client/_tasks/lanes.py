@@ -1,7 +1,8 @@
 """Call the methods by which a trainer trains many clients at once, for ``training.vectorize``.
 
 A trainer's *group* runs one computation for several clients. A *lane* is one client's input to it, such as its batches.
-A round takes a lane in each client's turn with `lane_of`, and then passes them all to `train_lanes`.
+A round takes a lane from each client's trainer with `lane_of`, and then passes them all to `train_lanes`. Around each
+call, ``named`` turns errors of the GPU's driver into ours.
 """
 
 import time
@@ -26,6 +27,7 @@ class Lane:
     content: object
     """The result of `Group.lane`."""
     seconds: float
+    """The time that it took to collect."""
 
 
 def refusal(cause: str) -> SettingsError:
@@ -40,15 +42,21 @@ def group_of(trainer: Trainer, params: Params, config: TrainConfig) -> Group:
 
 
 def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:
-    """Return the lane of the client whose turn it is; ``None`` if that fails for a lack of examples."""
+    """Return a client's lane; ``None`` if that fails for a lack of examples."""
+
+    def replace_seed(secret_seed: int) -> None:
+        """Keep the server from predicting the noise of a privacy library. The config is frozen, hence `vars`."""
+        vars(config).update(seed=secret_seed)
+
     inner = _vectorizable(trainer)
     began = time.perf_counter()
     try:
-        with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
+        with named("training on the GPU"), secret_noise(replace_seed):
             content = group.lane(inner, config)
     except (Cancelled, GpuFailedError):
         raise
     except Exception:
+        # Most libraries raise on empty data, which is no failure of the client.
         with suppress(ClientError):
             if announced_examples(trainer) == 0:
                 return None
@@ -63,6 +71,8 @@ def train_lanes(group: Group, lanes: Sequence[Lane]) -> StackedUpdates:
 
 
 def _vectorizable(trainer: Trainer) -> object:
-    inner = personal_of(trainer) or inner_trainer(trainer)  # the wrapper for personal layers is refused
+    """Return the job's trainer without its wrappers; raise `SettingsError` if it cannot train in a group."""
+    # The wrapper for layers that stay at the client is left on, so that the check refuses it.
+    inner = personal_of(trainer) or inner_trainer(trainer)
     check_class(type(inner))
     return inner

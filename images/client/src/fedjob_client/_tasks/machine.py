@@ -10,6 +10,8 @@ It is the same for rounds and statistics, and for one client or many: with many,
 The *work* of a task is all that its result depends on: job, round, base model and settings. Its *destination* is an
 aggregator's process, with the operator's *term* (which rises when another operator takes over) and *attempt* at the
 round. After a failed attempt, the operator posts the same work with a new destination, and the client only uploads.
+A *statistic*, such as an evaluation, has no destination: its answers go into the response to the operator. A task's
+*origin* is where to fetch its model.
 
 Invariants (``tests/unit/client/tasks/test_machine.py`` checks them on random histories):
 
@@ -51,6 +53,7 @@ class Task:
     has_model: bool = False
     has_update: bool = False
     trainings: int = 0
+    """1 once the trainer has run for this work, with or without success."""
     transfers_repeated: int = 0
     reason: Reason | None = None
     message: str | None = None
@@ -68,11 +71,13 @@ class Task:
     def attempt(self) -> int | None:
         """The operator's attempt; a statistic without masks has none."""
         posted = self.posted
-        return posted.destination.attempt if posted.destination else getattr(posted, "masked_attempt", None)
+        if posted.destination:
+            return posted.destination.attempt
+        return getattr(posted, "masked_attempt", None)
 
     @property
     def address(self) -> object:
-        """Identity of the delivery. The answers to a statistic go to whichever request asks for them."""
+        """A value that differs whenever the answers have to be delivered again. For a statistic, it is the request."""
         target = self.posted.destination
         return self.posted if target is None else (target.term, target.attempt, target.boot_id)
 
@@ -159,7 +164,8 @@ def resume(task: Task, new: Task) -> Next:
         Refusal: As for `accept`.
     """
     check_admission(task, new)
-    return _begun(replace(task, posted=new.posted, deadline=new.deadline, failures=0), TaskState.UPLOADING)
+    renewed = replace(task, posted=new.posted, deadline=new.deadline, failures=0)
+    return _begun(renewed, TaskState.UPLOADING)
 
 
 def failure_stands(reason: Reason | None, *, is_same_attempt: bool) -> bool:
@@ -208,14 +214,18 @@ def check_admission(task: Task, new: Task) -> None:
 
 def _redirected(task: Task, new: Task) -> Next:
     """Accept a new destination for the current work."""
-    repeats_fetch = new.posted.destination is None and task.reason is Reason.TRANSFER_FAILED
+    is_statistic = new.posted.destination is None
+    repeats_fetch = is_statistic and task.reason is Reason.TRANSFER_FAILED  # the same request then means a new try
     if new.address == task.address and not repeats_fetch:
         return task, _NO_NEW_STEP
     has_new_clients = not new.clients <= task.clients
     is_same_attempt = new.attempt == task.attempt
     task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)
-    if getattr(new.posted, "queries", None) and (task.state is TaskState.TRAINING or task.has_update):
-        return _fetch_or_train(task)  # a kept answer counts only after the queries of this attempt
+    has_queries = bool(getattr(new.posted, "queries", None))
+    has_begun_answer = task.state is TaskState.TRAINING or task.has_update
+    if has_queries and has_begun_answer:
+        # Each attempt begins with the aggregator's queries. They are answered again before a kept update is sent.
+        return _fetch_or_train(task)
     if task.state is TaskState.TRAINING:
         return task, _NO_NEW_STEP
     if task.has_update:
@@ -243,7 +253,7 @@ def _done(task: Task, event: Done) -> Next:
 
 def _transfer_failed(task: Task, event: TransferFailed) -> Next:
     if event.code == ErrorCode.ALREADY_REPORTED and task.state is TaskState.UPLOADING:
-        return _done(replace(task, failures=0), Done())
+        return _done(replace(task, failures=0), Done())  # an earlier try has arrived
     if not event.retryable:
         return _refused(task, event)
     task = replace(task, failures=task.failures + 1)

@@ -1,4 +1,4 @@
-"""Prometheus metrics of the client. Labels take values of closed lists only."""
+"""The Prometheus metrics of a client's process. Each label has a fixed list of values, so the series stay few."""
 
 from functools import partial
 from typing import Final
@@ -18,7 +18,8 @@ class MetricsRecorder:
     """Metrics of one client, in a separate registry."""
 
     def __init__(self) -> None:
-        self.registry = registry = program_registry(PREFIX)
+        registry = program_registry(PREFIX)
+        self.registry = registry
         counter = partial(Counter, namespace=PREFIX, registry=registry)
         histogram = partial(Histogram, namespace=PREFIX, registry=registry, buckets=BUCKETS)
         self.training_seconds = histogram(
@@ -32,9 +33,10 @@ class MetricsRecorder:
         self.evaluation_seconds = histogram("evaluation_seconds", "Seconds of each successful evaluation.")
         self.received_bytes = counter("received_bytes", "Bytes of models fetched.")
         self.sent_bytes = counter("sent_bytes", "Bytes of updates that were accepted.")
+        # Create each series now, so that it is shown from the start, as 0.
         for backend in ("cpu", "gpu"):
             self.trainings.labels(backend=backend)
         for state in sorted(ENDED):
-            self.tasks.labels(outcome=state.value)  # so that each is shown from the start, as 0
+            self.tasks.labels(outcome=state.value)
         for outcome in (EvaluationState.DONE, EvaluationState.FAILED):
             self.evaluations.labels(outcome=outcome.value)

@@ -4,6 +4,9 @@ Some algorithms begin a round with *queries*: questions whose answers are arrays
 total of the one before. The process (a *party*) joins with message 0, and the response to message n is query n + 1.
 Queries bypass the operator, since one takes less time than a write of the job's status. A restart of a party ends the
 attempt, so that an attempt has one set of keys and one reading of the rows.
+
+A *respondent* computes the answers of one client. Under secure aggregation, the first query brings the *roster* of all
+parties' keys, from which the masks follow. A message's ``about`` describes it for the site's audit log.
 """
 
 import secrets
@@ -57,6 +60,7 @@ class Masking(Protocol):
 
 
 MakeMasking = Callable[[StepTask, dict[int, bool]], Masking]
+"""Creates the masks of an attempt, given for each client whether it has rows."""
 
 
 class QueryFailedError(Exception):
@@ -92,6 +96,7 @@ class QuerySession:
         self._make_masking = make_masking
         self._masking: Masking | None = None
         self._nonce = secrets.token_hex(32)
+        """Identifies this session, so that the aggregator notices a restart."""
         self._respondents: dict[int, Respondent] = {}
         self._message: _Message | None = None
         """The last message. The trainers' thread writes it, so a cancelled `run` never computes an answer twice."""
@@ -100,6 +105,7 @@ class QuerySession:
         self._query: bytes | None = None
         """The query that has come in response to the last message."""
         self._client = task.clients[0]
+        """The client that is computing, and that a failure is blamed on."""
         self._failed: QueryFailedError | None = None
         self.is_cancelled = False
         self.has_ended = False
@@ -117,7 +123,7 @@ class QuerySession:
         return other is not None and (current.attempt, current.boot_id) == (other.attempt, other.boot_id)
 
     async def run(self, task: StepTask, model: LoadedModel, deadline: float) -> None:
-        """Answer until the queries have ended; ``task`` has the current term.
+        """Answer until the queries have ended. ``task`` is the latest request, perhaps of another operator.
 
         Raises:
             QueryFailedError: Also in each later call.
@@ -141,19 +147,22 @@ class QuerySession:
                 continue
             self._client = client
             prepare = partial(work.respondent, task=task, model=model)
-            # Without a step: that would undo the trainer's state of a closing answer which is kept for this attempt.
+            # Pass no ``step``: it would reset the trainer's state to before this round, although an earlier attempt may
+            # have left an update that is sent again.
             outcome = await self._turns.call(
                 client, work.title, prepare, columns=task.columns, preparation=model.preparation
             )
-            self._respondents[client] = self._succeeded(outcome)
+            self._respondents[client] = self._raise_if_failed(outcome)
         if self._make_masking is not None:
             has_rows = {client: respondent.has_rows for client, respondent in self._respondents.items()}
             self._masking = self._make_masking(task, has_rows)
         joining = Joining(clients=task.clients, ready=self._masking.ready if self._masking else None)
         about = Outgoing(task="status", round=task.round, told=joining.model_dump(mode="json", by_alias=True))
-        self._message = _Message(0, encoded_bytes(memoryview(joining.model_dump_json(by_alias=True).encode())), about)
+        body = joining.model_dump_json(by_alias=True).encode()
+        self._message = _Message(number=0, body=encoded_bytes(memoryview(body)), about=about)
 
     async def _exchange(self, task: StepTask, deadline: float) -> None:
+        """Send the last message, or if it has arrived, poll for the next query."""
         message = self._message
         began = now()
         assert message is not None
@@ -171,24 +180,26 @@ class QuerySession:
 
     async def _answer(self, data: bytes) -> None:
         try:
-            posed, query = decode_query(data)
+            header, query = decode_query(data)
         except ValueError as error:
             raise TransferError(f"the aggregator's query is not valid: {str(error)[:300]}", retryable=False) from None
-        if posed.number != self._delivered + 1 or (query is not None and posed.number > MAX_QUERIES):
-            raise TransferError(f"the aggregator sends query {posed.number} after {self._delivered}", retryable=False)
-        if query is None:
+        is_next = header.number == self._delivered + 1
+        is_beyond_limit = query is not None and header.number > MAX_QUERIES
+        if not is_next or is_beyond_limit:
+            raise TransferError(f"the aggregator sends query {header.number} after {self._delivered}", retryable=False)
+        if query is None:  # the aggregator asks no more, so the answers' memory is freed
             self.has_ended = True
             self._respondents = {}
             self._masking = None
             self._message = replace(self._message, body=encoded_bytes()) if self._message else None
             return
-        if self._masking is not None and posed.number == 1:
-            self._succeeded(await self._masking.accept(posed.roster or ()))
-        compute = partial(self._compute, posed.number, query, data)
-        self._succeeded(await self._turns.worker.call_trainer(compute, f"round {self._task.round}: query"))
+        if self._masking is not None and header.number == 1:
+            self._raise_if_failed(await self._masking.accept(header.roster or ()))
+        compute = partial(self._compute, header.number, query, data)
+        self._raise_if_failed(await self._turns.worker.call_trainer(compute, f"round {self._task.round}: query"))
         self._query = None
 
-    def _succeeded(self, outcome: Result | TrainerFailed) -> Result:
+    def _raise_if_failed(self, outcome: Result | TrainerFailed) -> Result:
         if isinstance(outcome, TrainerFailed):
             self._failed = QueryFailedError(self._client, outcome)
             raise self._failed
@@ -214,7 +225,10 @@ class QuerySession:
         self._message = _Message(number, encoded_bytes(total.view(np.uint8).data), about)
 
     def _total(self, query: Query, count: int) -> Sums:
-        """Return the sum of the clients' answers; under masks with a final zero, and in memory of its own."""
+        """Return the sum of the clients' answers.
+
+        Under masks it is a new array with an extra zero, by which the aggregator sees that the masks have cancelled.
+        """
         total: Sums | None = None
         for client, respondent in self._respondents.items():
             self._client = client  # it is named if it fails
@@ -224,7 +238,8 @@ class QuerySession:
             if self._masking is None and len(self._respondents) == 1:
                 return answer
             if total is None:
-                total = np.empty(count + (self._masking is not None), "<i8")
+                extra_zeros = 0 if self._masking is None else 1
+                total = np.empty(count + extra_zeros, "<i8")
                 total[:count] = answer
                 total[count:] = 0
             else:

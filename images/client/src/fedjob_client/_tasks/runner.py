@@ -4,6 +4,10 @@ A `Runner` joins three parts. The state *machine* decides whether to fetch the m
 report a failure. The *work* computes one client's answer. The *delivery* holds the answers, knows which are missing,
 and sends them. Two coroutines run side by side: one computes the missing answers, and one takes the machine's steps. If
 the operator posts the same work again with a new destination, only the second starts anew, so no training is lost.
+
+A *turn* is one call of a client's trainer, and a *host* is a process with many clients. A client is *settled* once the
+recipient has its answer or failure. An answer's *terms* are a digest of the site's settings, for secure sums. Some
+rounds begin with *queries* from the aggregator, which are answered before any update is computed.
 """
 
 import asyncio
@@ -66,7 +70,7 @@ class Runner:
         self._warn_at = math.inf
         """The time, just before the deadline, at which a client that is still computing is named."""
         self._changed = asyncio.Event()
-        self._storing = asyncio.Lock()
+        self._delivery_lock = asyncio.Lock()
         self._stepping: asyncio.Task[None] | None = None
         self._computing: asyncio.Task[None] | None = asyncio.create_task(self._compute_all())
 
@@ -79,12 +83,13 @@ class Runner:
     def redirect(self, transition: machine.Next) -> None:
         """Follow a request for this work, which may have another destination and other clients."""
         task, _ = transition
-        if task is not self.task:
+        is_new_request = task is not self.task  # for a repeated one, the machine returns the same object
+        if is_new_request:
             self._is_directed = False
         self._follow(transition)
 
     def resume(self, transition: machine.Next) -> None:
-        """Follow a request for a further message, of which the caller tells the delivery."""
+        """Follow a request for a further message, such as a masked input. The caller has told the delivery of it."""
         self._is_directed = True
         self._follow(transition)
 
@@ -156,7 +161,8 @@ class Runner:
             self._changed.set()
 
     def _can_compute(self) -> bool:
-        has_model = self.task.has_model or self.posted.origin is None
+        needs_model = self.posted.origin is not None
+        has_model = self.task.has_model or not needs_model
         is_ready = self._is_directed and has_model and not self._has_open_queries()
         return is_ready and bool(self.delivery.missing) and not self.delivery.is_full
 
@@ -179,6 +185,7 @@ class Runner:
                 lambda job: (work.compute(job, task, model), self.delivery.terms()),
                 step=work.step,
                 columns=task.columns,
+                # A table is encoded as the model says, except in round 0, which creates the model.
                 preparation=model.preparation if model and task.round else None,
             )
         except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
@@ -188,7 +195,7 @@ class Runner:
     async def _store(self, outcomes: Mapping[int, Outcome]) -> None:
         """Pass the answers and failures of some clients to the delivery."""
         self._computed.update(outcomes)
-        async with self._storing:
+        async with self._delivery_lock:
             answers = {}
             for client, outcome in outcomes.items():
                 if not isinstance(outcome, TrainerFailed):
@@ -217,7 +224,7 @@ class Runner:
         cause = type(error).__name__ if self._turns.worker.hides_details else one_line(error)
         if isinstance(error, MemoryError):
             return TrainerFailed(reason=Reason.OOM_KILLED, message=f"no memory for the answers: {cause}; give it more")
-        if isinstance(error, TransferError):  # of the audit log
+        if isinstance(error, TransferError):  # the audit log could not be written
             return TrainerFailed(reason=Reason.TRANSFER_FAILED, message=error.message)
         return TrainerFailed(reason=Reason.CRASHED, message=f"the client failed: {cause}")
 
@@ -234,7 +241,8 @@ class Runner:
             event = machine.TransferFailed(now=now(), retryable=error.retryable, message=error.message, code=error.code)
         except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
             failure = self._crash(error)
-            event = machine.Done() if self.task.state is TaskState.FAILED else failure
+            was_reporting_failure = self.task.state is TaskState.FAILED  # it must not be reported again and again
+            event = machine.Done() if was_reporting_failure else failure
         if self._stepping is asyncio.current_task():  # not cancelled
             self._stepping = None
             self._follow(machine.advance(self.task, event))
@@ -262,7 +270,8 @@ class Runner:
             case _:
                 await self._give_up()
                 return machine.Done()
-        if len(delivery.failures) == len(self.task.clients):
+        have_all_failed = len(delivery.failures) == len(self.task.clients)
+        if have_all_failed:
             return _representative(list(delivery.failures.values()))
         has_message = delivery.due_at < math.inf
         return machine.Done(has_more=bool(delivery.missing or delivery.unreported or has_message))
@@ -284,7 +293,7 @@ class Runner:
                 session.is_cancelled = True
             session = QuerySession(posted, self.work, self._turns, self._transfer, self._make_masking)
             self._queries = session
-        before = session.number
+        message_before = session.number
         try:
             await session.run(posted, model, self.task.gives_up_at)
         except QueryFailedError as error:
@@ -293,7 +302,8 @@ class Runner:
             self.delivery.count_failures(1)
             return error.failure
         except TransferError:
-            if session.number > before:  # the failures were not consecutive
+            has_progressed = session.number > message_before
+            if has_progressed:  # the back-off starts anew
                 self.task = replace(self.task, failures=0)
             raise
         self._changed.set()
@@ -302,7 +312,7 @@ class Runner:
     async def _direct(self) -> None:
         """Tell the delivery of the last request."""
         while not self._is_directed:
-            async with self._storing:
+            async with self._delivery_lock:
                 task = self.task
                 target = self.posted.destination
                 await self.delivery.direct(self.posted, is_same_attempt=task.attempt == self._attempt)
@@ -338,7 +348,7 @@ class Runner:
             delivery.count_failures(1)
         elif delivery.due_at < math.inf:
             await delivery.send(seconds)
-        elif delivery.missing:
+        elif delivery.missing:  # only the warning before the deadline is due
             self._warn_at = math.inf
             await self._name_straggler()
 
@@ -365,7 +375,8 @@ class Runner:
         _log.warning(
             "round %d: the deadline is near, and this process %s. It is here:\n%s", self.task.round, busy, stack
         )
-        if len(self._turns.clients.indices) <= 1:  # it may still be in time; otherwise the aggregator names it
+        is_host = len(self._turns.clients.indices) > 1
+        if not is_host:  # a single client may still be in time; otherwise the aggregator names it
             return
         message = (
             f"its host has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "

@@ -56,6 +56,7 @@ class Worker:
         try:
             return await future
         except asyncio.CancelledError:
+            # Either the caller was cancelled, or only the future was, by `stop_waiting`.
             caller = asyncio.current_task()
             if caller is not None and caller.cancelling():
                 raise
@@ -74,7 +75,7 @@ class Worker:
         except GpuFailedError as error:
             # This process cannot use the GPU any more. A new one gets the same task again.
             _log.error("%s failed", what, exc_info=error)
-            leave_termination(os.environ, error.reason, str(error))
+            leave_termination(os.environ, error.reason, str(error))  # tells the operator why the pod ends
             exit_now(EXIT_FATAL)
         except Cancelled as error:
             _log.info("%s: %s", what, error)
@@ -86,11 +87,12 @@ class Worker:
 
     def _failure(self, error: Exception, what: str) -> TrainerFailed:
         reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
-        raised = raised_by_user(error)
-        _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
+        user_error = raised_by_user(error)  # None for our own errors, which need no traceback
+        _log.error("%s: %s", what, one_line(error) if user_error else error, exc_info=user_error)
         if self.hides_details:
-            return TrainerFailed(reason=reason, message=public_message(error) or type(raised or error).__name__)
-        traceback = end_of_traceback(raised) if raised else ""
+            type_name = type(user_error or error).__name__
+            return TrainerFailed(reason=reason, message=public_message(error) or type_name)
+        traceback = end_of_traceback(user_error) if user_error else ""
         return TrainerFailed(reason=reason, message=explained(error), traceback=traceback)
 
     def stop_waiting(self) -> None:

@@ -3,6 +3,10 @@
 A client calls `admit` at its start, `initial_for` in round 0, and `train_for` in each later round. With the unit
 ``Record``, fedjob's own loop clips each example's gradient, adds noise, and charges the budget. With the unit
 ``Client``, the trainer runs as usual and its update is clipped.
+
+The *base* is the model that a round starts from, and its *preparation* says how a table's rows are encoded. A *ledger*
+is a file with the privacy budget that has been spent. An update's *meaning* is a signature of the trainer's classes and
+frozen weights, in which all clients have to agree.
 """
 
 import logging
@@ -42,7 +46,7 @@ _HIDDEN_STEPS: Final = {
     "fedjob_client.sklearn": "scikit-learn's estimators",
     "fedjob_client.flower._client_app": "Flower apps",
 }
-"""Adapters without the hook on gradients, by the module of their ``train``."""
+"""The libraries whose steps an algorithm cannot correct or count, by the module of their adapter's ``train``."""
 
 _log = logging.getLogger(__name__)
 
@@ -66,31 +70,34 @@ def check_support(job: Loaded) -> Differential | None:
         _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
     # The trainer of a table exists only after the survey.
     if settings is not None and settings.unit is PrivacyUnit.RECORD and job.table is None:
-        loop_for(job.config, job.context, job.trainer)
+        loop_for(job.config, job.context, job.trainer)  # raises if DP-SGD cannot protect this trainer
     return settings
 
 
 def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
-    """Create the initial model as `fedjob_client._training.training.initial` does, unless it would reveal the data."""
+    """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
     settings = _checked_settings(job)
-    for preparation in (task.preparation, given.preparation if given else None):
-        check_preparation(job.config, trainer, preparation)
+    check_preparation(job.config, trainer, task.preparation)
+    check_preparation(job.config, trainer, given.preparation if given else None)
     trainer = check_training_of_table(job, trainer, given, task)
     update = initial(trainer, given, task)
-    if job.config.trainer:  # a built-in model is exported with its whole base
+    has_custom_trainer = bool(job.config.trainer)
+    if has_custom_trainer:  # its LoRA adapter has to load outside the job; a built-in model is exported whole
         check_adapter(trainer)
     if settings is not None and settings.unit is PrivacyUnit.RECORD:
-        loop_for(job.config, job.context, trainer)
-    return replace(update, report=update.report.model_copy(update={"meaning": job.meaning.announced(trainer)}))
+        loop_for(job.config, job.context, trainer)  # raises if DP-SGD cannot protect this trainer
+    report = update.report.model_copy(update={"meaning": job.meaning.announced(trainer)})
+    return replace(update, report=report)
 
 
 def train_for(
     job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
-    """Train as `_training.training.train` does. In a private job, the report tells nothing about the data."""
-    names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
+    """Train for a round, and return the finished update. In a private job, its report tells nothing of the data."""
+    quantized_names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
-    return completion(job, base, round_number, task.config, names, meaning)(update)
+    complete = completion(job, base, round_number, task.config, quantized_names, meaning)
+    return complete(update)
 
 
 def _train(
@@ -100,12 +107,13 @@ def _train(
     if settings is None:
         return train(trainer, base, round_number, task, progress, job.config, job.context, site_cache=job.site_cache)
     if settings.unit is PrivacyUnit.RECORD:
-        return _train_records(job, settings, trainer, base, round_number, task, progress)
-    return _train_bounded(settings, trainer, base, round_number, task, progress)
+        return _train_with_noise(job, settings, trainer, base, round_number, task, progress)
+    return _train_clipped(settings, trainer, base, round_number, task, progress)
 
 
 def _check_steps_visible(factory: object) -> None:
-    module = getattr(getattr(factory, "train", None), "__module__", "")
+    train_method = getattr(factory, "train", None)
+    module = getattr(train_method, "__module__", "")
     if library := _HIDDEN_STEPS.get(module):
         raise needs_sgd(f"{library} hide theirs", "use a built-in model or TorchTrainer")
 
@@ -119,10 +127,11 @@ def _checked_settings(job: Loaded) -> Differential | None:
 
 def _budget(job: Loaded, settings: Differential) -> Budget:
     folder = job.context.state_folder  # <state directory>/<job>/<client>
-    return Budget(job.config, settings, folder.parents[1] if folder else None)
+    state_directory = folder.parents[1] if folder else None
+    return Budget(job.config, settings, state_directory)
 
 
-def _train_records(
+def _train_with_noise(
     job: Loaded,
     settings: Differential,
     trainer: Trainer,
@@ -131,6 +140,7 @@ def _train_records(
     task: TrainTask,
     progress: TrainingProgress,
 ) -> EncodedUpdate:
+    """Train with DP-SGD, for the unit ``Record``."""
     check_preparation(job.config, trainer, base.preparation)
     prepare(trainer, base.preparation)
     budget = _budget(job, settings)
@@ -141,7 +151,8 @@ def _train_records(
         lambda plan: receipts.append(budget.charge(round_number, plan.sampling_rate, plan.steps)),
         trainer_backend(trainer),
     )
-    update = train(cast("Trainer", noisy), replace(base, preparation=None), round_number, task, progress)
+    plain_base = replace(base, preparation=None)  # the table is prepared above, and the noisy trainer has none
+    update = train(cast("Trainer", noisy), plain_base, round_number, task, progress)
     (receipt,) = receipts
     return NoisyUpdate(
         blocks=update.blocks,
@@ -153,7 +164,7 @@ def _train_records(
     )
 
 
-def _train_bounded(
+def _train_clipped(
     settings: Differential,
     trainer: Trainer,
     base: LoadedModel,
@@ -161,6 +172,7 @@ def _train_bounded(
     task: TrainTask,
     progress: TrainingProgress,
 ) -> EncodedUpdate:
+    """Train as usual and clip the update, for the unit ``Client``."""
     began = time.perf_counter()
     try:
         return clipped(train(trainer, base, round_number, task, progress), settings.clip_norm)

@@ -2,7 +2,7 @@
 
 Most of this concerns ``training.vectorize``, with which a *group* of clients trains in one computation. The surest
 check is to take one step in such a group. That happens at the client's start; for a table, whose trainer exists only
-after the survey, before the initial model is created.
+after the survey of its columns, before the initial model is created. A *lane* is one client's input to a group.
 """
 
 import logging
@@ -33,30 +33,33 @@ def check_training(job: Loaded) -> None:
     config = job.config
     if config.training is None:
         return
-    kind = trainer_class(config)
+    trainer_type = trainer_class(config)
     # Ask the class, since the trainer of a table exists only after the survey.
-    if check := getattr(kind, "_fedjob_check_settings", None):
-        check(config.training)
+    if check_settings := getattr(trainer_type, "_fedjob_check_settings", None):
+        check_settings(config.training)
     if not config.training.vectorize:
         return
     check_job(config)
-    if kind is not None:
-        check_class(kind)
+    if trainer_type is not None:
+        check_class(trainer_type)
     if job.table is None:
         try_group(job, config.training)
 
 
 def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Trainer:
     """Before the initial model: do the rest of `check_training`, and return the trainer to go on with."""
-    if not (job.config.training and job.config.training.vectorize and table_of(trainer) is not None):
+    training = job.config.training
+    if training is None or not training.vectorize or table_of(trainer) is None:
         return trainer
-    prepare(trainer, task.preparation if given is None else continued(given.preparation, task.preparation))
-    try_group(job, job.config.training)
+    # A job that starts from a given checkpoint keeps that model's encoding of rows.
+    preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+    prepare(trainer, preparation)
+    try_group(job, training)
     return job.trainer
 
 
 def check_job(config: ClientConfig) -> None:
-    """Refuse the jobs that the operator refuses too. A member does not rely on that, least of all for its privacy."""
+    """Refuse a job that cannot be vectorized. The operator does too, but a site's privacy must not depend on it."""
     if differential(config.privacy, PrivacyUnit.RECORD):
         raise refusal("differential privacy for records has its own training loop")
     if config.model.exclude:
@@ -68,10 +71,13 @@ def check_job(config: ClientConfig) -> None:
 def try_group(job: Loaded, training: TrainingConfig, params: Params | None = None) -> None:
     """Take one step in a group, unless the process has done so, and then replace the trainer.
 
-    The first group of a process checks the trainer by calling it. No client may find traces of that in its state.
+    The step calls the trainer, and may change what it keeps between rounds. So a custom trainer is created anew.
     """
-    profile = job.keeper.profile
-    if profile.has_tried_group or job.keeper.problem:  # a state that is not stored would be lost
+    profile = job.keeper.profile  # shared by all clients of the process
+    if profile.has_tried_group:
+        return
+    has_unstored_state = bool(job.keeper.problem)
+    if has_unstored_state:  # replacing the trainer would lose it
         return
     preparation = job.preparation
     try:
@@ -80,17 +86,23 @@ def try_group(job: Loaded, training: TrainingConfig, params: Params | None = Non
         raise
     except Exception:  # noqa: BLE001 - it may concern only this client, whose training will report it
         _log.debug("the trial of a group failed", exc_info=True)
-    if job.config.trainer:  # ours keep nothing
+    has_custom_trainer = bool(job.config.trainer)
+    if has_custom_trainer:  # built-in trainers keep no state
         job.discard_trainer()
         prepare(job.working_trainer(), preparation)
 
 
 def _takes_step(job: Loaded, training: TrainingConfig, params: Params | None) -> bool:
+    """Train a group of one client for one step; return whether the client had examples for it."""
     params = params or checked_params(job.trainer.init(job.config.seed))
     correction = None
-    if job.config.traits.needs_sgd:
+    if job.config.traits.needs_sgd:  # such an algorithm, like Scaffold, adds a correction to each gradient
         correction = {name: np.zeros_like(array) for name, array in params.items()}
-    brief = TrainConfig(**dict(training) | {"epochs": 1, "local_steps": 1}, round=1, correction=correction)
-    group = group_of(job.trainer, params, brief)
-    lane = lane_of(group, job.trainer, brief)
-    return lane is not None and bool(train_lanes(group, [lane]).examples[0])
+    settings = dict(training) | {"epochs": 1, "local_steps": 1}
+    one_step = TrainConfig(**settings, round=1, correction=correction)
+    group = group_of(job.trainer, params, one_step)
+    lane = lane_of(group, job.trainer, one_step)
+    if lane is None:
+        return False
+    examples_by_lane = train_lanes(group, [lane]).examples
+    return bool(examples_by_lane[0])

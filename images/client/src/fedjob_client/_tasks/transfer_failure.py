@@ -11,6 +11,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import Destination
 
 REPORT_SECONDS: Final = 2.0
+"""The time that is kept for reporting a failure; at most a fifth of the round's."""
 ATTEMPT_IS_OVER: Final = frozenset(
     {
         ErrorCode.ALREADY_REPORTED,
@@ -37,4 +38,6 @@ def upload_failure(code: str | None, message: str) -> tuple[Reason, str]:
     message = f"{code}: {message}" if code else message
     if code == ErrorCode.NON_FINITE:
         return Reason.NON_FINITE_UPDATE, message
-    return Reason.UPDATE_REFUSED if code in INVALID_CONTENT | ATTEMPT_IS_OVER else Reason.TRANSFER_FAILED, message
+    if code in INVALID_CONTENT | ATTEMPT_IS_OVER:
+        return Reason.UPDATE_REFUSED, message
+    return Reason.TRANSFER_FAILED, message

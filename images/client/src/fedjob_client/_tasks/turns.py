@@ -1,7 +1,7 @@
 """Give the clients of a process their turns in one thread, and know whose turn it is if it hangs or is killed.
 
 A *turn* is one call of a client's trainer. During it, the pod's termination log names the client, so that the operator
-can blame the right one of a host's many clients after a kill for lack of memory.
+can blame the right one after a kill for lack of memory. That matters in a *host*, a process with many clients.
 """
 
 import os
@@ -41,7 +41,15 @@ class Trainers(Protocol):
         columns: tuple[str, ...] | None = None,
         preparation: Preparation | None = None,
     ) -> Result:
-        """Call a function with one client's job."""
+        """Call a function with one client's job.
+
+        Args:
+            index: The client.
+            function: It gets the job with that client's trainer.
+            step: The key under which the trainer's state is stored: the round, and 0 to train or 1 to evaluate.
+            columns: The order of the features, for a CSV file.
+            preparation: The encoding of rows, for a table.
+        """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,6 +58,7 @@ class Turn:
 
     client: int
     what: str
+    """The name of the work in messages."""
     began: float
     """Monotonic seconds."""
     thread: int
@@ -74,10 +83,10 @@ class Turns:
         self.clients = clients
         self.current: Turn | None = None
         self.worker = worker or Worker(hides_details=hides_details)
-        self._log: int | None = None
+        self._log_descriptor: int | None = None
         if termination_log:
             with suppress(OSError):  # then only the client's name is missing from a message
-                self._log = os.open(termination_log, os.O_WRONLY | os.O_CREAT, 0o644)
+                self._log_descriptor = os.open(termination_log, os.O_WRONLY | os.O_CREAT, 0o644)
 
     async def call(
         self,
@@ -95,7 +104,8 @@ class Turns:
 
     def take(self, client: int, what: str, call: Callable[[], Result]) -> Result | TrainerFailed:
         """In the worker's thread: return the result of some work for a client, or how it failed."""
-        title = f"client {client}: {what}" if self.clients.indices[1:] else what
+        is_host = len(self.clients.indices) > 1
+        title = f"client {client}: {what}" if is_host else what
         return self.worker.guarded(partial(self.watched, client, what, call), title)
 
     def close(self) -> None:
@@ -113,12 +123,12 @@ class Turns:
             self._note("")
 
     def _note(self, text: str) -> None:
-        """Overwrite the termination log; truncating it would take a commit of the file system's journal."""
-        if self._log is not None:
+        """Overwrite the termination log, padded with spaces. Truncating would wait for the file system's journal."""
+        if self._log_descriptor is not None:
             with suppress(OSError):
                 data = text.ljust(len(BUSY_WITH) + 8).encode()
                 if hasattr(os, "pwrite"):
-                    os.pwrite(self._log, data, 0)
-                else:
-                    os.lseek(self._log, 0, os.SEEK_SET)
-                    os.write(self._log, data)
+                    os.pwrite(self._log_descriptor, data, 0)
+                else:  # Windows
+                    os.lseek(self._log_descriptor, 0, os.SEEK_SET)
+                    os.write(self._log_descriptor, data)

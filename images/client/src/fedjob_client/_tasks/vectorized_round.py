@@ -1,8 +1,9 @@
 """Run a round with ``training.vectorize``: the clients of a process train in groups.
 
 A *group* trains several clients in one computation, and a *lane* is one client's input to it. The runner calls
-`compute_group`. Each client has its usual turn, in which it leaves a lane instead of an update. After one training of
-the lanes, each gets an ordinary update, so nothing after that depends on the groups.
+`compute_group`. Each client has its *turn*, one call with its trainer, in which it leaves a lane instead of an update.
+Training the lanes gives a *stack*, with a row for each client. Each then gets an ordinary update, so nothing later
+depends on the groups. An answer's *terms* are a digest of the site's settings, for secure sums.
 """
 
 import logging
@@ -51,8 +52,9 @@ _log = logging.getLogger(__name__)
 
 
 def trains_together(task: StepTask) -> bool:
-    """Return whether a step is a round with the setting."""
-    return task.round > 0 and task.destination is not None and bool(task.config and task.config.vectorize)
+    """Return whether a task is a training round with ``training.vectorize``."""
+    is_training_round = task.round > 0 and task.destination is not None
+    return is_training_round and bool(task.config and task.config.vectorize)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,11 +65,13 @@ class Waiting:
     group: Group
     lane: Lane
     check: Callable[[StackedUpdates, float], CheckedStack]
+    """Checks the group's result, given each client's share of the seconds."""
     finish: Callable[[CheckedStack, int], EncodedUpdate]
+    """Returns this client's update, given its position in the stack."""
 
 
 class _Paused(BaseException):
-    """Leaves an algorithm's `contribute` where it trains. Being pure, it is called again once the result is there."""
+    """Interrupts an algorithm's `contribute` at ``site.train``. It is pure, so it can run again with the result."""
 
 
 class GroupWork(Work):
@@ -78,7 +82,7 @@ class GroupWork(Work):
     ) -> None:
         super().__init__(site, recorder)
         self.title = f"round {task.round}: training"
-        self.step = (task.round, 0)
+        self.step = (task.round, 0)  # 0 marks the trainer's state after a training, and 1 after an evaluation
         self.needs_state = True
         self._observe = observe
         self._groups: dict[object, Group] = {}
@@ -99,28 +103,32 @@ class GroupWork(Work):
         if config.privacy and config.privacy.differential:
             check_settings(config, config.privacy.differential.unit)
         prepare(job.trainer, model.preparation)
-        try_group(job, settings, model.params)
-        narrow = narrow_tensors(job.trainer, model.params, settings, config.traits)
-        client = _Client(job, model, task.round, client_task, self._leaving)
+        try_group(job, settings, model.params)  # a trial step, once in each process
+        quantized_names = narrow_tensors(job.trainer, model.params, settings, config.traits)
+        client = _Client(job, model, task.round, client_task, self._release)
         train_config = TrainConfig(**vars(settings), round=task.round, check_cancelled=self._check_cancelled)
+        # The meaning is a signature of the trainer's classes and frozen weights, in which all clients have to agree.
         _, meaning = job.meaning.observed(job.trainer, lambda: client.begin(job, train_config, self._group_for))
-        client.complete = completion(job, model, task.round, settings, narrow, meaning)
-        if client_task and config.baseline and client.answer is None:
+        client.complete = completion(job, model, task.round, settings, quantized_names, meaning)
+        trains_in_round = client.answer is None
+        if client_task and config.baseline and trains_in_round:
             train_alone(job, model, task.round, client_task, self._check_cancelled)
         self._recorder.trainings.labels(backend=client.backend).inc()
         self._observe(job)
         return client.result()
 
     def _group_for(self, job: Loaded, params: Params, config: TrainConfig) -> Group:
-        kind = config.proximal_mu, config.correction is None, trainer_backend(job.trainer)
-        if kind not in self._groups:
-            self._groups[kind] = group_of(job.trainer, params, config)
-        return self._groups[kind]
+        """Return the group of the clients with the same proximal term, use of a correction, and device."""
+        key = (config.proximal_mu, config.correction is None, trainer_backend(job.trainer))
+        if key not in self._groups:
+            self._groups[key] = group_of(job.trainer, params, config)
+        return self._groups[key]
 
     def _check_cancelled(self) -> None:
         self.progress.check_cancelled()
 
-    def _leaving(self, update: EncodedUpdate) -> EncodedUpdate:
+    def _release(self, update: EncodedUpdate) -> EncodedUpdate:
+        """Remove the metrics that the site's policy hides from a finished update, and record the others."""
         update = replace(update, report=self._site.shown_report(update.report))
         self.progress.metrics = update.report.metrics or self.progress.metrics
         self._recorder.model.values = update.report.metrics
@@ -129,9 +137,13 @@ class GroupWork(Work):
 
 
 class _Client:
-    """One client's answer to a round, from its turn to its update. It holds the trainer only for an algorithm."""
+    """One client's answer to a round, from its turn to its update.
+
+    It keeps the client's trainer alive only if the algorithm has its own code at the sites, as Scaffold has.
+    """
 
     complete: Callable[[EncodedUpdate], EncodedUpdate]
+    """Quantizes the update and fills in its report. It is set after `begin`."""
 
     def __init__(
         self,
@@ -139,11 +151,11 @@ class _Client:
         base: LoadedModel,
         number: int,
         task: TrainTask | None,
-        leaving: Callable[[EncodedUpdate], EncodedUpdate],
+        release: Callable[[EncodedUpdate], EncodedUpdate],
     ) -> None:
         self._base = base
         self._number = number
-        self._leaving = leaving
+        self._release = release
         self._index = job.config.index
         self._noise = job.config.privacy.differential if job.config.privacy else None
         self.backend = trainer_backend(job.trainer)
@@ -159,7 +171,7 @@ class _Client:
     def begin(
         self, job: Loaded, config: TrainConfig, group_for: Callable[[Loaded, Params, TrainConfig], Group]
     ) -> None:
-        """Go as far as the training."""
+        """Run the algorithm up to its call of ``site.train``, and take the lane with the settings of that call."""
         if self._contribute is not None:
             asked: dict[str, Any] = {}
 
@@ -180,13 +192,15 @@ class _Client:
     def result(self) -> Waiting | EncodedUpdate:
         """Return the outcome of its turn."""
         if self.answer is not None:
-            return self._leaving(self.complete(self.answer))
+            return self._release(self.complete(self.answer))
         if self._lane is not None:
             return Waiting(
                 client=self._index, group=self._group, lane=self._lane, check=self._check, finish=self._finish
             )
-        nothing = {name: array[None] for name, array in self._base.params.items()}  # its values are ignored
-        return self._finish(self._check(StackedUpdates(deltas=nothing, examples=[0], epochs=[()]), 0.0), 0)
+        # The client has no examples. It gets a stack of its own, in which only the shapes matter.
+        placeholders = {name: array[None] for name, array in self._base.params.items()}
+        empty = StackedUpdates(deltas=placeholders, examples=[0], epochs=[()])
+        return self._finish(self._check(empty, seconds=0.0), lane=0)
 
     def _check(self, stack: StackedUpdates, seconds: float) -> CheckedStack:
         return CheckedStack(stack, self._base.params, self._number, seconds=seconds, machine=hardware(self.backend))
@@ -202,7 +216,7 @@ class _Client:
             update = zero_update(self._base.params, stack.examples(lane), stack.blank_report())
         if self._noise:
             update = clipped(update, self._noise.clip_norm)
-        return self._leaving(self.complete(update))
+        return self._release(self.complete(update))
 
     def _update(self, stack: CheckedStack, lane: int) -> EncodedUpdate:
         report: TrainingReport = stack.report(lane, has_secret_noise=privacy_source() is not None)
@@ -226,30 +240,43 @@ def compute_group(
     lane_bytes = 0
     preparation = model.preparation if model else None
     call = partial(turns.clients.call, step=work.step, columns=task.columns, preparation=preparation)
+
+    def answer_with_terms(job: Loaded) -> tuple[Any, str | None]:
+        return work.compute(job, task, model), terms()
+
     for client in clients:
         if work.progress.is_cancelled:
             return {}
-        outcome = turns.take(
-            client, work.title, partial(call, client, lambda job: (work.compute(job, task, model), terms()))
-        )
-        if isinstance(outcome, TrainerFailed) or not isinstance(waiting := outcome[0], Waiting):
+        outcome = turns.take(client, work.title, partial(call, client, answer_with_terms))
+        entry = _waiting_entry(outcome)
+        if entry is None:
             outcomes[client] = outcome
-            if not groups:  # nothing keeps it from being sent
+            if not groups:  # no lane waits, so this outcome can be sent at once
                 break
             continue
+        waiting, _terms = entry
         members = groups.setdefault(id(waiting.group), [])
-        members.append(outcome)
+        members.append(entry)
         lane_bytes += getattr(waiting.lane.content, "nbytes", 0)
-        if len(members) >= waiting.group.width or lane_bytes >= MAX_LANE_BYTES:
+        is_group_full = len(members) >= waiting.group.width
+        if is_group_full or lane_bytes >= MAX_LANE_BYTES:
             break
     for members in groups.values():
         outcomes.update(_trained(turns, work.title, members))
     return outcomes
 
 
+def _waiting_entry(outcome: Outcome) -> tuple[Waiting, str | None] | None:
+    """Return a client that has left a lane, with its terms; ``None`` if it has failed or has its update already."""
+    if isinstance(outcome, TrainerFailed):
+        return None
+    answer, terms = outcome
+    return (answer, terms) if isinstance(answer, Waiting) else None
+
+
 def _trained(turns: Turns, title: str, members: Sequence[tuple[Waiting, str | None]]) -> Iterator[tuple[int, Outcome]]:
     """Yield the outcomes of some lanes. If their training fails, each trains alone, to show whose fault it is."""
-    first = members[0][0]
+    first, _terms = members[0]
     lanes = [waiting.lane for waiting, _ in members]
 
     def run() -> CheckedStack | None:
@@ -266,7 +293,8 @@ def _trained(turns: Turns, title: str, members: Sequence[tuple[Waiting, str | No
         seconds = time.perf_counter() - began + sum(lane.seconds for lane in lanes)
         return first.check(stack, seconds / len(lanes))
 
-    stack = turns.take(first.client, f"{title}, in a group of {len(lanes)}" if len(lanes) > 1 else title, run)
+    group_title = f"{title}, in a group of {len(lanes)}" if len(lanes) > 1 else title
+    stack = turns.take(first.client, group_title, run)
     for position, (waiting, terms) in enumerate(members):
         if stack is None:
             yield from _trained(turns, title, [(waiting, terms)])
@@ -274,4 +302,7 @@ def _trained(turns: Turns, title: str, members: Sequence[tuple[Waiting, str | No
             yield waiting.client, stack
         else:
             update = turns.worker.guarded(partial(waiting.finish, stack, position), f"client {waiting.client}: {title}")
-            yield waiting.client, update if isinstance(update, TrainerFailed) else (update, terms)
+            if isinstance(update, TrainerFailed):
+                yield waiting.client, update
+            else:
+                yield waiting.client, (update, terms)

@@ -4,6 +4,7 @@ The runner of a task fetches the model and sends the answers; in between, it cal
 process, in the trainers' thread. `RoundWork` answers a *round*, whose result is committed: it trains, or creates the
 initial model. `StatisticWork` answers a *statistic*, a question between commits such as the survey or an evaluation.
 Some algorithms begin a round with *queries* from the aggregator, which a `Respondent` answers.
+A *job* here is one client's configuration with its loaded trainer, and a *member* is a client that a site runs.
 """
 
 from abc import ABC, abstractmethod
@@ -37,6 +38,10 @@ from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol.algorithms import DisclosureError, Query
 
+# The second part of `Work.step`.
+_TRAINING = 0
+_EVALUATION = 1
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Respondent:
@@ -52,7 +57,7 @@ class Work(ABC):
     title: str
     """The name of the work in messages."""
     step: tuple[int, int] | None
-    """The key of the trainer's stored state: the round, and 1 for an evaluation. ``None`` leaves no state."""
+    """The key under which the trainer's state is stored: the round, and the kind of work. ``None`` stores no state."""
     needs_state = False
     """True if the arrays of the algorithm's state have to be fetched with the model."""
 
@@ -82,7 +87,7 @@ class RoundWork(Work):
     ) -> None:
         super().__init__(site, recorder)
         self.title = f"round {task.round}: training"
-        self.step = (task.round, 0)
+        self.step = (task.round, _TRAINING)
         self.needs_state = task.round > 0
         self._observe = observe
         self._queried: dict[int, Rows] = {}
@@ -97,7 +102,7 @@ class RoundWork(Work):
         site = ClientSite(
             trainer,
             model,
-            None,
+            train=None,
             index=job.config.index,
             folder=context.state_folder,
             limits=context.disclosure or Disclosure(),
@@ -107,10 +112,10 @@ class RoundWork(Work):
         algorithm = as_algorithm(load(job.config.site_algorithm))
         answer = site.respondent(algorithm, task.round)
         count = announced_examples(trainer) if job.table is None else len(site.table)
-        return Respondent(answer=answer, has_rows=count != 0)
+        return Respondent(answer=answer, has_rows=count != 0)  # an unknown count, None, is taken for some
 
     def _check_rows(self, job: Loaded, task: StepTask) -> None:
-        """Refuse to answer one round from two versions of a table, as a trainer that replaces a failed one would."""
+        """Refuse to answer one round from two versions of a table. After a failure, a new trainer reads it again."""
         if not task.queries or job.table is None:
             return
         rows = job.table.site.train
@@ -122,11 +127,12 @@ class RoundWork(Work):
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
         progress = self.progress
         recorder = self._recorder
+        is_initial = task.round == 0
         try:
             with recorder.training_seconds.time():
-                update = self._train(job, task, model) if task.round else _initial(job, task, model)
+                update = _initial(job, task, model) if is_initial else self._train(job, task, model)
         finally:
-            backend = trainer_backend(job.trainer) if task.round else "cpu"
+            backend = "cpu" if is_initial else trainer_backend(job.trainer)
             recorder.trainings.labels(backend=backend).inc()
         update = replace(update, report=self._site.shown_report(update.report))
         progress.metrics = update.report.metrics or progress.metrics
@@ -144,8 +150,9 @@ class RoundWork(Work):
         config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
         client_task = TrainTask(**task.about_model(), config=config, destination=task.destination)
         update = train_for(job, job.trainer, model, task.round, client_task, self.progress)
-        if job.config.baseline and self.progress.round == task.round:  # an algorithm need not train in each step
-            # Before the upload, after which the pod may be gone.
+        has_trained = self.progress.round == task.round  # an algorithm need not train in each round
+        if job.config.baseline and has_trained:
+            # The model that this client trains alone, for comparison. After the upload, the pod may be gone.
             train_alone(job, model, task.round, client_task, self.progress.check_cancelled)
         return update
 
@@ -166,7 +173,8 @@ def _are_equal(first: Rows, second: Rows) -> bool:
 
 def _initial(job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
     client_task = InitTask(**{name: getattr(task, name) for name in InitTask.model_fields})
-    return initial_for(job, job.trainer, model or job.model, client_task)
+    checkpoint = model or job.model  # for model.initFrom: a fetched one, or one from a local file
+    return initial_for(job, job.trainer, checkpoint, client_task)
 
 
 class StatisticWork(Work):
@@ -177,7 +185,7 @@ class StatisticWork(Work):
         self._statistic = STATISTICS[task.purpose]
         if task.origin:  # the statistic is about a model
             self.title = f"{self._statistic.title} of round {task.round}"
-            self.step = (task.round, 1)
+            self.step = (task.round, _EVALUATION)
         else:
             self.title = self._statistic.title
             self.step = None

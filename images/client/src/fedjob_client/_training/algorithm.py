@@ -15,10 +15,10 @@ _log = logging.getLogger(__name__)
 
 
 def import_algorithm(config: ClientConfig, *, is_member: bool) -> None:
-    """Import the algorithm of a permitted job. Evaluators and model servers need only the declared traits.
+    """Import the job's algorithm at a client that trains. Evaluators and model servers never run it.
 
     Raises:
-        ClientError: It cannot be created, or has other traits than the job declares.
+        ClientError: It cannot be created, or its traits (what it needs of the sites) differ from the manifest's.
     """
     if config.algorithm is None or config.role is not Role.TRAINER:
         return
@@ -28,9 +28,13 @@ def import_algorithm(config: ClientConfig, *, is_member: bool) -> None:
     except Refusal as refusal:
         if not is_member:
             raise SettingsError(refusal.detail) from refusal.__cause__
-        # The server reads this, so it quotes neither an exception nor the names of the site's packages.
         _log.error("%s", refusal.detail)
+        # The server reads the refusal, so it may quote neither an exception nor the names of the site's packages.
         name = config.algorithm.name
-        is_public = refusal.__cause__ is None and refusal.detail.startswith(f"strategy {name}: ")
-        private = f"{name} is not installed here, or cannot be created; the client's log has the details"
-        raise RefusedError(f"algorithms: {refusal.detail if is_public else private}") from None
+        quotes_exception = refusal.__cause__ is not None
+        is_about_this_strategy = refusal.detail.startswith(f"strategy {name}: ")
+        if is_about_this_strategy and not quotes_exception:
+            message = refusal.detail
+        else:
+            message = f"{name} is not installed here, or cannot be created; the client's log has the details"
+        raise RefusedError(f"algorithms: {message}") from None

@@ -1,7 +1,8 @@
 """The files of the model that a client trains alone, with ``training.localBaseline``.
 
-They are in the folder ``alone`` of the client's state folder, beside the personal layers and the trainer's state of
-that training. Round r starts from the last file before r, so a repeated round counts once.
+They are in the folder ``alone`` of the client's state folder, beside the trainer's state and the *personal layers*
+(``model.exclude``) of that training. Round 3 leaves ``model-3.safetensors``, or ``model-3.problem`` if it has given no
+model. Round r starts from the last file before r, so a repeated round counts once.
 """
 
 import re
@@ -17,7 +18,7 @@ from fedjob_protocol._numerics.tensors import decode, encode_chunks
 from fedjob_protocol._storage.durable import write_durably
 
 ALONE: Final = "alone"
-_NAME: Final = re.compile(r"model-(\d+)\.(safetensors|problem)")
+_NAME: Final = re.compile(r"model-(?P<round>\d+)\.(safetensors|problem)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,7 +26,7 @@ class LoneModel:
     """The result of a client's own training, up to some round."""
 
     params: Params = field(default_factory=dict)
-    """Without the personal layers."""
+    """The model's tensors, without the personal layers."""
     rounds: int = 0
     """Number of rounds that it was trained in."""
     problem: str | None = None
@@ -36,8 +37,8 @@ class LoneModels:
     """The files in one client's state folder. Raises `DataError` if one cannot be read or written.
 
     Args:
-        state_folder: The client's.
-        job_digest: A file that was written under another one counts as absent; ``None`` accepts all.
+        state_folder: The client's state folder.
+        job_digest: The digest of the job's settings. A file with another one counts as absent; ``None`` accepts all.
     """
 
     def __init__(self, state_folder: Path, job_digest: str | None = None) -> None:
@@ -49,9 +50,10 @@ class LoneModels:
         files = [file for number, file in self._files() if before is None or number < before]
         if not files:
             return None
+        newest = files[-1]
         try:
-            data = files[-1].read_bytes()
-            if files[-1].suffix == ".problem":
+            data = newest.read_bytes()
+            if newest.suffix == ".problem":
                 digest, _, problem = data.decode().partition("\n")
                 model = LoneModel(problem=problem)
             else:
@@ -60,18 +62,20 @@ class LoneModels:
                 model = LoneModel(params=params, rounds=int(metadata["rounds"]))
         except (OSError, Refusal, KeyError, ValueError) as error:
             raise DataError(
-                f"cannot read the model trained alone from {files[-1]}: {error}; restore it, or delete its folder"
+                f"cannot read the model trained alone from {newest}: {error}; restore it, or delete its folder"
             ) from error
-        return model if self._job_digest in (None, digest) else None
+        is_of_other_job = self._job_digest is not None and digest != self._job_digest
+        return None if is_of_other_job else model
 
     def store(self, number: int, model: LoneModel) -> None:
         """Store the result of a round, and keep the one before it, so that the round can be repeated."""
         files = self._files()
         digest = self._job_digest or ""
-        previous = [file for other, file in files if other < number][-1:]
+        earlier = [file for file_round, file in files if file_round < number]
+        previous = earlier[-1] if earlier else None
         try:
-            for _, file in files:  # first, to make room
-                if file not in previous:
+            for _, file in files:  # delete before writing, so that the disk needs room for only two models
+                if file != previous:
                     file.unlink()
             if model.problem is None:
                 chunks = encode_chunks(model.params, {"rounds": str(model.rounds), "job": digest})
@@ -85,8 +89,9 @@ class LoneModels:
             ) from error
 
     def _files(self) -> list[tuple[int, Path]]:
+        """Return the files with their rounds, the oldest first."""
         matches = ((_NAME.fullmatch(file.name), file) for file in self.folder.glob("model-*"))
-        return sorted((int(match[1]), file) for match, file in matches if match)
+        return sorted((int(match["round"]), file) for match, file in matches if match)
 
 
 def read_alone(folder: Path, index: int, last_round: int | None = None) -> Params | None:
@@ -113,7 +118,8 @@ def read_alone(folder: Path, index: int, last_round: int | None = None) -> Param
         return None
     if model.problem is not None:
         raise DataError(f"client {index} has no model of its own: {model.problem}")
-    layers = Folder(models.folder)
-    rounds = [number for number in layers if before is None or number < before]
-    whole = model.params | (layers[max(rounds)] if rounds else {})
+    layers_by_round = Folder(models.folder)
+    rounds = [number for number in layers_by_round if before is None or number < before]
+    personal_layers = layers_by_round[max(rounds)] if rounds else {}
+    whole = model.params | personal_layers
     return {name: array.copy() for name, array in whole.items()}

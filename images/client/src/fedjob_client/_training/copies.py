@@ -33,10 +33,15 @@ def is_unshared(arrays: Params, name: str) -> bool:
 
     NumPy reuses temporary arrays by the same test. Every view, and every tensor on the memory, refers to its owner.
     """
-    if arrays[name].size <= SMALL_ELEMENTS or not (arrays[name].flags.owndata and arrays[name].flags.writeable):
+    # The array gets no variable here, since that would be one more reference.
+    if arrays[name].size <= SMALL_ELEMENTS:
         return False
-    alone = {name: np.empty(0)}  # the count itself differs between versions of Python
-    return sys.getrefcount(arrays[name]) == sys.getrefcount(alone[name]) and not weakref.getweakrefcount(arrays[name])
+    if not (arrays[name].flags.owndata and arrays[name].flags.writeable):
+        return False
+    # The count of an array that only a dict holds differs between versions of Python, so compare with such an array.
+    alone = {name: np.empty(0)}
+    has_one_reference = sys.getrefcount(arrays[name]) == sys.getrefcount(alone[name])
+    return has_one_reference and not weakref.getweakrefcount(arrays[name])
 
 
 def make_own(arrays: Params) -> None:

@@ -17,14 +17,15 @@ from fedjob_protocol._numerics.tensor_description import MAX_POSSIBLE_VARIANCES,
 
 def described(trainer: Trainer, params: Params) -> ModelDescription | None:
     """Return the description, if there is anything to tell; raise `TrainerError` for a wrong ``statistic_tensors``."""
-    description: ModelDescription | None = getattr(trainer, "describe_tensors", lambda: None)()
+    describe_tensors = getattr(trainer, "describe_tensors", lambda: None)  # only some trainers have it
+    description: ModelDescription | None = describe_tensors()
     statistics = statistics_among(params, description)
     variances = []
     patterns = getattr(trainer, "statistic_tensors", None)
     if patterns is not None:
         statistics |= _declared(patterns, params)
     else:
-        learned = getattr(trainer, "_fedjob_learned_tensors", ())
+        learned = getattr(trainer, "_fedjob_learned_tensors", ())  # a TorchTrainer knows its parameters
         variances = _possible_variances(params, statistics.union(learned))
         if not variances:
             return description
@@ -33,7 +34,9 @@ def described(trainer: Trainer, params: Params) -> ModelDescription | None:
 
 
 def _declared(patterns: Any, params: Params) -> set[str]:
-    if not isinstance(patterns, list | tuple | set | frozenset) or not all(isinstance(at, str) for at in patterns):
+    """Return the tensors that match a trainer's ``statistic_tensors``."""
+    is_collection = isinstance(patterns, list | tuple | set | frozenset)
+    if not is_collection or not all(isinstance(pattern, str) for pattern in patterns):
         raise TrainerError(f"statistic_tensors is {patterns!r}; write a list of tensor names or patterns, as strings")
     names: set[str] = set()
     for pattern in patterns:
@@ -49,6 +52,12 @@ def _declared(patterns: Any, params: Params) -> set[str]:
 def _possible_variances(params: Params, known: frozenset[str]) -> list[str]:
     """Return the vectors without a negative value that have a partner of their shape, as a variance has its mean."""
     shapes = Counter(array.shape for array in params.values())
-    vectors = ((name, array) for name, array in params.items() if array.squeeze().ndim <= 1 and name not in known)
-    names = [name for name, array in vectors if shapes[array.shape] > 1 and array.any() and array.min() >= 0]
+    names = []
+    for name, array in params.items():
+        is_vector = array.squeeze().ndim <= 1
+        has_partner = shapes[array.shape] > 1
+        if name in known or not is_vector or not has_partner:
+            continue
+        if array.any() and array.min() >= 0:  # a vector of zeros is probably a bias or a mean
+            names.append(name)
     return names[:MAX_POSSIBLE_VARIANCES]

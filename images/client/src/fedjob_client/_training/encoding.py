@@ -2,6 +2,9 @@
 
 An update is a safetensors file. It is held as a list of memory blocks, the header and then views of the arrays, so a
 large model is not in memory twice. A process that adds updates up before sending them reads them back from there.
+
+Float64 tensors are exact sums, and come first in the file. All others are *weighted* by their client in the total. They
+are float32, or *narrow*: quantized to 16 or 8 bits.
 """
 
 from bisect import bisect_right
@@ -51,31 +54,45 @@ def encode_update(
     preparation: Preparation | None = None,
     description: ModelDescription | None = None,
 ) -> EncodedUpdate:
-    """Encode arrays, which must not change as long as the update is used."""
-    metadata = {key: text for part in (preparation, description) if part for key, text in part.metadata.items()}
+    """Encode arrays, which must not change as long as the update is used.
+
+    An initial model also carries the encoding of a table's rows (``preparation``) and a ``description`` of its tensors.
+    """
+    metadata: dict[str, str] = {}
+    if preparation:
+        metadata.update(preparation.metadata)
+    if description:
+        metadata.update(description.metadata)
     blocks = tuple(encode_chunks(arrays, metadata))
     size = sum(len(block) for block in blocks)
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
 
 def encoded_bytes(*parts: memoryview) -> EncodedUpdate:
-    """Return the body of an upload that describes itself, such as a partial sum."""
-    blocks = tuple(part[at : at + BLOCK_BYTES] for part in parts for at in range(0, len(part), BLOCK_BYTES))
+    """Wrap plain bytes, such as a partial sum, for an upload without examples or report."""
+    blocks = tuple(part[start : start + BLOCK_BYTES] for part in parts for start in range(0, len(part), BLOCK_BYTES))
     size = sum(map(len, parts))
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=0, report=TrainingReport())
 
 
 def header_of(update: EncodedUpdate) -> Header:
     """Return the header of an update, as it is sent."""
-    return _parsed(bytes(update.blocks[0]), update.size)[0]
+    header, _schema = _header_and_schema(update)
+    return header
 
 
 def schema_of(update: EncodedUpdate) -> TensorSchema:
-    """Return the float32 and float64 tensors that an update stands for."""
-    return _parsed(bytes(update.blocks[0]), update.size)[1]
+    """Return the names, shapes and types of an update's tensors, with the narrow ones as float32."""
+    _header, schema = _header_and_schema(update)
+    return schema
 
 
-@lru_cache(maxsize=4)  # a host reads thousands of updates of one model
+def _header_and_schema(update: EncodedUpdate) -> tuple[Header, TensorSchema]:
+    header_block = update.blocks[0]
+    return _parsed(bytes(header_block), update.size)
+
+
+@lru_cache(maxsize=4)  # a process with many clients reads thousands of equal headers
 def _parsed(head: bytes, size: int) -> tuple[Header, TensorSchema]:
     header = parse_header(head, size, narrow=DTYPES.values())
     return header, wide_schema(header.schema)
@@ -83,23 +100,32 @@ def _parsed(head: bytes, size: int) -> tuple[Header, TensorSchema]:
 
 def read_range(update: EncodedUpdate) -> Read:
     """Return a function that yields the bytes of an update between two offsets."""
-    begins = [0, *accumulate(map(len, update.blocks))]
+    block_offsets = [0, *accumulate(map(len, update.blocks))]
 
     def read(begin: int, end: int) -> Iterator[memoryview]:
-        for number in range(bisect_right(begins, begin) - 1, len(update.blocks)):
-            if max(begin, begins[number]) >= end:
+        first_block = bisect_right(block_offsets, begin) - 1
+        for number in range(first_block, len(update.blocks)):
+            offset = block_offsets[number]
+            start = max(begin, offset)
+            if start >= end:
                 return
-            yield update.blocks[number][max(begin - begins[number], 0) : end - begins[number]]
+            yield update.blocks[number][start - offset : end - offset]
 
     return read
 
 
 def weighted_values(update: EncodedUpdate) -> Iterator[tuple[int, Values]]:
-    """Yield the values that the aggregator would fold, as `_numerics.quantization.weighted_pieces` does."""
-    header, schema = _parsed(bytes(update.blocks[0]), update.size)
-    is_plain = schema is header.schema and header.placements[0].spec.dtype is DType.F32
-    if is_plain and schema.elements <= PIECE:
-        return iter([(0, np.frombuffer(b"".join(update.blocks[1:]), dtype="<f4"))])
+    """Yield the weighted values as float32, in the aggregator's pieces, each with the index of its first value.
+
+    A piece is valid only until the next one is read.
+    """
+    header, schema = _header_and_schema(update)
+    has_narrow_tensors = schema is not header.schema  # otherwise `wide_schema` returns its argument
+    is_all_float32 = not has_narrow_tensors and header.placements[0].spec.dtype is DType.F32  # float64 would be first
+    if is_all_float32 and schema.elements <= PIECE:
+        _header_block, *data_blocks = update.blocks
+        values = np.frombuffer(b"".join(data_blocks), dtype="<f4")
+        return iter([(0, values)])
     return weighted_pieces(header, read_range(update))
 
 
@@ -107,10 +133,13 @@ def arrays_of(update: EncodedUpdate, dtype: DType) -> Params:
     """Return a copy of an update's float32 or float64 tensors."""
     specs = [spec for spec in schema_of(update).tensors if spec.dtype is dtype]
     if dtype is DType.F32:
-        rest = np.concatenate([np.zeros(0, np.float32), *(values.copy() for _, values in weighted_values(update))])
-    else:  # they come first
+        empty = np.zeros(0, np.float32)  # there may be no piece
+        rest = np.concatenate([empty, *(values.copy() for _, values in weighted_values(update))])
+    else:  # float64 tensors directly follow the header
         begin = len(update.blocks[0])
-        rest = np.frombuffer(b"".join(read_range(update)(begin, begin + sum(at.nbytes for at in specs))), dtype.numpy)
+        end = begin + sum(spec.nbytes for spec in specs)
+        read = read_range(update)
+        rest = np.frombuffer(b"".join(read(begin, end)), dtype.numpy)
     arrays = {}
     for spec in specs:
         arrays[spec.name] = rest[: spec.elements].reshape(spec.shape)
@@ -125,4 +154,6 @@ def evenly_spaced(items: Sequence[Item], most: int) -> tuple[Item, ...]:
     """Return at most ``most`` items, evenly spaced: always the last one and, if there are several, the first."""
     count = min(most, len(items))
     last = len(items) - 1
-    return tuple(items[last - round(step * last / max(count - 1, 1))] for step in reversed(range(count)))
+    intervals = max(count - 1, 1)
+    distances_from_end = (round(step * last / intervals) for step in reversed(range(count)))
+    return tuple(items[last - distance] for distance in distances_from_end)

@@ -1,8 +1,9 @@
 """Add an update to exact sums at a host or a party, with the aggregator's own arithmetic.
 
 A *host* sums the updates of its many clients, and a *party* of secure aggregation sums before it masks. To *fold* an
-update is to clip it, round it to integers, and add it with its weight: with 30 scale bits, 0.25 at weight 40 adds ``40
-* rint(0.25 * 2**30)``. Small updates are folded together, as the rows of a matrix of shape (clients, values).
+update is to clip it, round it to integers, and add it with its weight, as the aggregator's *rule* says. With 30 scale
+bits, 0.25 at weight 40 adds ``40 * rint(0.25 * 2**30)``. Small updates are folded together, as the rows of a matrix of
+shape (clients, values).
 """
 
 from collections.abc import Sequence
@@ -19,7 +20,7 @@ from fedjob_protocol._numerics.tensors import DType
 from fedjob_protocol.aggregator_api import SumRule
 
 MAX_STACKED: Final = PIECE_ELEMENTS
-"""Values of an update that is folded together with others. Its norm is then the sum of one piece."""
+"""The most values of an update in such a matrix. The norm of a larger one is summed in pieces, with other rounding."""
 
 
 def largest_of(update: EncodedUpdate) -> float:
@@ -46,13 +47,16 @@ def fold_update(accumulator: Accumulator, update: EncodedUpdate, rule: SumRule, 
 
 def stacked(updates: Sequence[EncodedUpdate]) -> Values | None:
     """Return the values of some updates as rows; ``None`` unless they are small and have the same weighted tensors."""
-    schema = schema_of(first := updates[0])
-    if not 0 < schema.elements <= MAX_STACKED or any(spec.dtype is not DType.F32 for spec in schema.tensors):
+    first = updates[0]
+    schema = schema_of(first)
+    is_small = 0 < schema.elements <= MAX_STACKED
+    if not is_small or any(spec.dtype is not DType.F32 for spec in schema.tensors):
         return None
-    head = bytes(first.blocks[0])
-    if any(bytes(update.blocks[0]) != head for update in updates):
+    header = bytes(first.blocks[0])
+    if any(bytes(update.blocks[0]) != header for update in updates):
         return None
-    return np.array([next(weighted_values(update))[1] for update in updates])
+    only_pieces = (next(weighted_values(update)) for update in updates)
+    return np.array([values for _begin, values in only_pieces])
 
 
 def clip_rows(rows: Values, rule: SumRule) -> list[float | None]:
@@ -69,9 +73,11 @@ def clip_rows(rows: Values, rule: SumRule) -> list[float | None]:
 def sum_of_rows(rows: Values, weights: Sequence[int], rule: SumRule) -> Sums:
     """Return the integers that `fold_update` would add for all rows, which have to fit into the sums."""
     total = np.zeros(rows.shape[1], np.int64)
-    factors = np.array(weights, np.int64)
-    count = max(BLOCK_ELEMENTS // rows.shape[1], 1)
-    for at in range(0, len(rows), count):
-        scaled = rows[at : at + count] * np.float64(scale(rule.scale_bits))
-        total += np.einsum("i,ij->j", factors[at : at + count], np.rint(scaled, out=scaled).astype(np.int64))
+    row_weights = np.array(weights, np.int64)
+    rows_per_block = max(BLOCK_ELEMENTS // rows.shape[1], 1)
+    for start in range(0, len(rows), rows_per_block):
+        block = slice(start, start + rows_per_block)
+        scaled = rows[block] * np.float64(scale(rule.scale_bits))
+        np.rint(scaled, out=scaled)
+        total += np.einsum("i,ij->j", row_weights[block], scaled.astype(np.int64))  # the weighted sum of the rows
     return total

@@ -8,13 +8,14 @@ from fedjob_client.trainer import Trainer
 def held_out_examples(trainer: Trainer) -> int | None:
     """Return the number of examples in the last evaluation; ``None`` if it cannot be known.
 
-    Without ``num_test_examples``, it is that of the test loader or of the one data set that the trainer has read.
+    A trainer may state it as ``num_test_examples``, and a `TorchTrainer` counts its test loader. Otherwise it is the
+    size of the test split that the trainer has loaded, if all data sets among its attributes agree on that.
     """
     for name in ("num_test_examples", "_fedjob_test_loader_examples"):
         count = getattr(trainer, name, None)
         if count is not None:
             return int(count)
-    inner = inner_trainer(trainer)
-    splits = (value.loaded_test for value in getattr(inner, "__dict__", {}).values() if isinstance(value, Dataset))
+    attributes = getattr(inner_trainer(trainer), "__dict__", {})
+    splits = (value.loaded_test for value in attributes.values() if isinstance(value, Dataset))
     counts = {len(split) for split in splits if split is not None}
     return counts.pop() if len(counts) == 1 else None

@@ -1,4 +1,8 @@
-"""Decode a model, from a download or from a file."""
+"""Decode a model in the safetensors format, from a download or from a file.
+
+A *checkpoint* was written by a job, comes with its digest, and has only float32 and float64 tensors. A model that
+another program has saved, as a start for ``model.initFrom``, may have other types.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,6 +17,8 @@ from fedjob_protocol._numerics.tensors import Block, decode, sha256_of
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.aggregator_api import ROUND_KEY
 
+_ZIP_SIGNATURE = b"PK\x03\x04"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadedModel:
@@ -23,9 +29,10 @@ class LoadedModel:
     """The round that committed it, if known."""
     params: Params
     preparation: Preparation | None = None
+    """For a model of tables: how rows become its inputs."""
     metadata: Mapping[str, str] = field(default_factory=dict)
     arrays: Params | None = None
-    """Those of the algorithm's state, once they are fetched."""
+    """The arrays of the algorithm's state, such as Scaffold's control variate, once they are fetched."""
 
 
 def read_model_file(path: str, digest: str | None) -> LoadedModel:
@@ -42,30 +49,31 @@ def read_model_file(path: str, digest: str | None) -> LoadedModel:
         data = Path(local_copy(path)).read_bytes()
     except OSError as error:
         raise DataError(f"modelFile {path}: {error.strerror or error}") from error
-    seen = sha256_of(data)
-    if digest is not None and seen != digest:
-        raise DataError(f"modelFile {path}: has the digest {seen}, expected {digest}")
+    actual_digest = sha256_of(data)
+    if digest is not None and actual_digest != digest:
+        raise DataError(f"modelFile {path}: has the digest {actual_digest}, expected {digest}")
     try:
-        return decoded(data, seen, None, is_checkpoint=digest is not None)
+        return decoded(data, actual_digest, round_number=None, is_checkpoint=digest is not None)
     except Refusal as refusal:
         raise DataError(f"modelFile {path}: {refusal.detail}") from refusal
 
 
 def decoded(data: Block, digest: str, round_number: int | None, *, is_checkpoint: bool) -> LoadedModel:
-    """Return the model in the bytes of a checkpoint."""
+    """Return the model in a file's bytes, or raise `Refusal`. Without a round, that of its metadata is taken."""
     try:
         params, metadata = decode(data)
     except Refusal as refusal:
-        if bytes(data[:4]) == b"PK\x03\x04":
+        if bytes(data[:4]) == _ZIP_SIGNATURE:
             detail = "a zip file, as of torch.save or numpy.savez; write it with safetensors.torch.save_model instead"
             raise Refusal(refusal.code, f"it is {detail}") from None
         if is_checkpoint or refusal.code is not ErrorCode.WRONG_DTYPE:
             raise
         params = decode_saved(data)
         metadata = {}
-    number = metadata.get(ROUND_KEY, "")
-    if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
-        round_number = int(number)
+    stated_round = metadata.get(ROUND_KEY, "")
+    is_valid_round = stated_round.isascii() and stated_round.isdigit() and len(stated_round) <= 9
+    if round_number is None and is_valid_round:
+        round_number = int(stated_round)
     try:
         preparation = preparation_of(metadata)
     except ValueError:

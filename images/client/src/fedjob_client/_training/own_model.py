@@ -26,7 +26,7 @@ def own_model_file(
     """Return the blocks of a file with all tensors, which a model server reads like a checkpoint.
 
     Args:
-        own: The wanted model.
+        own: Names the client, and which of the two models is wanted.
         shared: The job's model. The client's tensors are those that it had after the same round.
         exclude: The job's ``model.exclude``.
         state: The job's state folder, which has the folders ``client-INDEX``.
@@ -46,48 +46,50 @@ def own_model_file(
     else:
         layers = _layers(own, folder, shared.round, trained_round)
         if both := sorted(layers.keys() & shared.params.keys()):
-            raise _foreign(folder, f"it has {shortened(both, 3)}, which this job shares")
+            raise _other_job_error(folder, f"it has {shortened(both, 3)}, which this job shares")
         params = shared.params | layers
     _check_fit(params, shared.params, exclude, folder)
     inherited = {key: shared.metadata[key] for key in (ROUND_KEY, PREPARATION_KEY) if key in shared.metadata}
     return encode_chunks(params, inherited | own.metadata)
 
 
-def _layers(own: OwnModel, folder: Path, number: int, trained_round: int | None) -> Params:
+def _layers(own: OwnModel, folder: Path, model_round: int, trained_round: int | None) -> Params:
     """Return the personal layers after a round. The folder has those of the client's last two trainings."""
-    store = Folder(folder)
-    rounds = sorted(store)
+    layers_by_round = Folder(folder)
+    rounds = sorted(layers_by_round)
     if not rounds:
-        cause = f"{own.client} has trained in round {trained_round}, so its state is lost; restore the folder"
+        if trained_round:
+            cause = f"{own.client} has trained in round {trained_round}, so its state is lost; restore the folder"
+        else:
+            cause = f"{own.client} has not trained, or its state is lost"
+        raise DataError(f"{folder} has no personal layers: {cause}")
+    if rounds[0] > model_round:
         raise DataError(
-            f"{folder} has no personal layers: "
-            + (cause if trained_round else f"{own.client} has not trained, or its state is lost")
+            f"the personal layers in {folder} are of round {rounds[-1]}, later than the model of round {model_round}; "
+            "a client keeps only those of its last two trainings, so use the final model"
         )
-    if rounds[0] > number:
-        raise DataError(
-            f"the personal layers in {folder} are of round {rounds[-1]}, later than the model of round {number}; a "
-            "client keeps only those of its last two trainings, so use the final model"
-        )
-    latest = max(each for each in rounds if each <= number)
-    if latest < (trained_round or 0):
+    latest = max(number for number in rounds if number <= model_round)
+    if trained_round and latest < trained_round:
         raise DataError(
             f"the personal layers in {folder} are of round {latest}, but {own.client} has trained in round "
             f"{trained_round}; use its current state folder"
         )
     try:
-        return store[latest]
-    except DataError as error:  # whose remedy is for a job that goes on
+        return layers_by_round[latest]
+    except DataError as error:  # its advice, to delete the file, suits only a job that goes on
         raise DataError(f"the personal layers in {folder} cannot be read: {error.__cause__}; restore them") from error
 
 
 def _check_fit(params: Params, shared: Params, exclude: Sequence[str], folder: Path) -> None:
-    others = params.keys() - shared.keys()
-    unfit = [name for name, array in shared.items() if name not in params or params[name].shape != array.shape]
-    unfit += sorted(name for name in others if not any(fnmatchcase(name, pattern) for pattern in exclude))
-    unfit += [pattern for pattern in exclude if not any(fnmatchcase(name, pattern) for name in others)]
+    """Raise `DataError` unless a model has the shared tensors, and beside them just those that ``exclude`` names."""
+    personal = params.keys() - shared.keys()
+    differing = [name for name, array in shared.items() if name not in params or params[name].shape != array.shape]
+    unexpected = sorted(name for name in personal if not any(fnmatchcase(name, pattern) for pattern in exclude))
+    unmatched_patterns = [pattern for pattern in exclude if not any(fnmatchcase(name, pattern) for name in personal)]
+    unfit = [*differing, *unexpected, *unmatched_patterns]
     if unfit:
-        raise _foreign(folder, f"it differs from this job's model in {shortened(unfit, 3)}")
+        raise _other_job_error(folder, f"it differs from this job's model in {shortened(unfit, 3)}")
 
 
-def _foreign(folder: Path, problem: str) -> DataError:
+def _other_job_error(folder: Path, problem: str) -> DataError:
     return DataError(f"{folder} has the state of another job: {problem}; use the folder that this job has written")

@@ -32,20 +32,26 @@ Store: TypeAlias = MutableMapping[int, Params]
 
 def forget_old_jobs(state: Path) -> None:
     """Delete the layers of all but the last `KEPT_JOBS` jobs, so that a server cannot fill the disk."""
-    jobs = {path.parent for path in state.glob("*/client-*")}
-    jobs = {job for job in jobs if job.name != "results" and not job.name.startswith("_")}  # those are an agent's
-    for job in sorted(jobs, key=lambda path: path.stat().st_mtime, reverse=True)[KEPT_JOBS:]:
+    folders = {path.parent for path in state.glob("*/client-*")}
+    jobs = {folder for folder in folders if not _is_folder_of_agent(folder)}
+    newest_first = sorted(jobs, key=lambda path: path.stat().st_mtime, reverse=True)
+    for job in newest_first[KEPT_JOBS:]:
         shutil.rmtree(job, ignore_errors=True)
 
 
+def _is_folder_of_agent(folder: Path) -> bool:
+    """Return whether a folder belongs to the program that runs a site's jobs, and not to one job."""
+    return folder.name == "results" or folder.name.startswith("_")
+
+
 def given_layers(params: Params, exclude: Sequence[str]) -> Store:
-    """Return a store with the excluded tensors of an exported model, or an empty one for a checkpoint."""
+    """Return a store with a model's excluded tensors as those of round 0. Only an exported model has any."""
     personal = {name: array for name, array in params.items() if any(fnmatchcase(name, pattern) for pattern in exclude)}
     return {0: personal} if personal else {}
 
 
 class Folder(Store):
-    """Files in a directory, which is created when needed. Raises `DataError` if one cannot be read or written."""
+    """A store with one file for each round. Raises `DataError` if one cannot be read or written."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -54,7 +60,8 @@ class Folder(Store):
     def __getitem__(self, number: int) -> Params:
         file = self._file(number)
         try:
-            return dict(decode(file.read_bytes())[0])
+            arrays, _metadata = decode(file.read_bytes())
+            return dict(arrays)
         except (OSError, Refusal) as error:
             raise DataError(f"cannot read personal layers from {file}: {error}; delete it to reset them") from error
 
@@ -99,6 +106,7 @@ class Personal:
         self._seed = seed
         self._store = store
         self._first: Params | None = None
+        """The excluded tensors of the initial model, once they are needed."""
 
     def __getattr__(self, name: str) -> Any:
         """Return an optional attribute of the trainer, such as ``num_examples``."""
@@ -127,13 +135,14 @@ class Personal:
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train the whole model; store the excluded tensors and return the others."""
-        personal = self._values(config.round)
+        personal = self._values(before=config.round)
         whole_model = dict(params)
         whole_model.update({name: np.array(array) for name, array in personal.items()})
         update: Any = self._trainer.train(whole_model, config)
         del whole_model  # frees the copies before the results are copied
         if not isinstance(update, Update):
             return cast("Update", update)  # the caller refuses it
+        # A trainer returns either its whole model as ``params``, or the change as ``delta``.
         arrays = update.params if update.params is not None else update.delta
         if not isinstance(arrays, dict) or update.num_examples == 0:
             return update
@@ -172,7 +181,7 @@ class Personal:
         if rounds:
             return self._store[max(rounds)]
         if self._first is None:
-            with numbered_anew():
+            with numbered_anew():  # Keras numbers its layers, and this extra model must not shift their names
                 arrays = self._trainer.init(self._seed)
             self._first = {name: np.array(array) for name, array in arrays.items() if self._is_excluded(name)}
         return self._first

@@ -2,6 +2,9 @@
 
 A *narrow* tensor is sent in 16 or 8 bits, with a scale for each block of values. Each client rounds its own update
 right after its training, so single uploads, a host's partial sums and masked sums all add the same numbers.
+
+The *base* is the model that the round started from. *Statistics* are measured tensors, such as BatchNorm's variances.
+An algorithm may ask for several *channels*, or named parts of an answer, whose tensors are then ``CHANNEL/TENSOR``.
 """
 
 from collections.abc import Iterable
@@ -47,13 +50,22 @@ def narrow_tensors(trainer: Trainer, base: Params, config: TrainingConfig, trait
 
 
 def _may_round(name: str, array: Array, statistics: Iterable[str]) -> bool:
-    """Spare statistics: the error of a value follows the largest of its block, and could make a variance negative."""
-    is_statistic = name.endswith(STATISTICS) or any(name == each or fnmatchcase(name, each) for each in statistics)
+    """Return whether a tensor is large enough to round, and is unlikely to be a statistic.
+
+    The rounding error of a value grows with the largest value of its block, so it could make a variance negative.
+    """
+    is_statistic = name.endswith(STATISTICS) or any(
+        name == pattern or fnmatchcase(name, pattern) for pattern in statistics
+    )
     if is_statistic or array.dtype != np.float32 or array.size < BLOCK:
         return False
-    if array.squeeze().ndim > 1:
+    is_matrix = array.squeeze().ndim > 1
+    if is_matrix:
         return True
-    return array.size > MAX_WIDE_VECTOR and bool(array.min() < 0 or not array.any())
+    if array.size <= MAX_WIDE_VECTOR:
+        return False
+    # A long vector is no variance if it has a negative value, or is all zeros like a new bias.
+    return bool(array.min() < 0 or not array.any())
 
 
 def narrowed(update: Update, base: Params, names: frozenset[str], config: TrainingConfig) -> Update:
@@ -62,24 +74,28 @@ def narrowed(update: Update, base: Params, names: frozenset[str], config: Traini
         return update
     header = header_of(update)
     dtype = DTYPES[config.update_type]
-    is_plain = {spec.name for spec in header.schema.tensors} == base.keys()
+    has_channels = {spec.name for spec in header.schema.tensors} != base.keys()
 
     def as_sent(spec: TensorSpec) -> TensorSpec:
-        is_rounded = spec.dtype is DType.F32 and (spec.name if is_plain else spec.name.partition("/")[2]) in names
+        name_in_model = spec.name
+        if has_channels:
+            _channel, _, name_in_model = spec.name.partition("/")
+        is_rounded = spec.dtype is DType.F32 and name_in_model in names
         return replace(spec, dtype=dtype) if is_rounded else spec
 
     specs = [as_sent(spec) for spec in header.schema.tensors]
     if not any(map(is_narrow, specs)):
         raise SettingsError("training.updateType: has no effect, since the strategy asks for no update of the model")
     read = read_range(update)
-    at = header.data_begin
-    data = {place.spec.name: [*read(at + place.begin, at + place.end)] for place in header.placements}
-    data[SCALES] = []
-    bits = np.random.PCG64([config.seed, _STREAM])
+    offset = header.data_begin
+    blocks_of = {place.spec.name: list(read(offset + place.begin, offset + place.end)) for place in header.placements}
+    blocks_of[SCALES] = []  # one further tensor holds the scales of all others
+    random_bits = np.random.PCG64([config.seed, _STREAM])
     for spec in filter(is_narrow, specs):
-        parts = [rounded(np.frombuffer(block, "<f4"), dtype, bits) for block in data[spec.name]]
-        data[spec.name] = [values.view(np.uint8).data for values, _ in parts]
-        data[SCALES] += [scales.view(np.uint8).data for _, scales in parts]
+        parts = [rounded(np.frombuffer(block, "<f4"), dtype, random_bits) for block in blocks_of[spec.name]]
+        blocks_of[spec.name] = [values.view(np.uint8).data for values, _ in parts]
+        blocks_of[SCALES] += [scales.view(np.uint8).data for _, scales in parts]
     schema = TensorSchema.of([*specs, scales_spec(specs)])
-    blocks = (memoryview(schema.plain_header), *(part for place in schema.placements for part in data[place.spec.name]))
+    data_blocks = [block for place in schema.placements for block in blocks_of[place.spec.name]]
+    blocks = (memoryview(schema.plain_header), *data_blocks)
     return replace(update, blocks=blocks, size=sum(map(len, blocks)), digest=xxh3_of(blocks))

@@ -3,6 +3,7 @@
 The aggregator rounds each change to a multiple of 2**-30, and adds it to a float32. So a step of 1e-10 vanishes, and so
 does one of 1e-5 on a value of 1000. A client checks its answer after each training, and its report then has a notice,
 from which the job warns. A *channel* is one named part of the answer that an algorithm asks for.
+A *step* is the change of one value, the *base* is the model before it, and a *grid* is the spacing of rounded numbers.
 """
 
 from typing import Final
@@ -18,13 +19,15 @@ from fedjob_protocol.algorithms import Mean, Sum
 TOLERANCE: Final = 0.01
 """Share of a tensor's largest step that rounding may change."""
 SAMPLE: Final = 256
-"""Elements that clear most tensors, so that a large model is not read once more."""
+"""About this many elements of a tensor are tested first. That rules out most tensors without reading them whole."""
 NOISE: Final = 100
-"""Steps below this many roundings of the update's largest one stem from a gradient that is zero in theory."""
+"""A step below this many times eps times the update's largest step is noise, from a gradient that is zero in theory."""
 CONVERGED: Final = 1e-6
 """After round 1, an error below this share of a tensor's values only shows that the training has converged."""
 GRID: Final = 2.0**-SCALE_BITS
+"""The grid of updates and other means."""
 SUM_GRID: Final = 1 / ONE
+"""The much finer grid of exact sums."""
 BLOCK: Final = 1 << 16
 """Elements that are rounded at a time, which needs several copies of them."""
 
@@ -32,15 +35,19 @@ BLOCK: Final = 1 << 16
 def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     """Return the tensors that lose a real part of their change."""
     suspects = [name for name in delta if _may_lose(_sample(delta[name]), _sample(base[name]))]
-    largest = max(map(_largest, delta.values())) if suspects else 0.0
+    largest_of_update = max(map(_largest, delta.values())) if suspects else 0.0
     names = []
     for name in suspects:
         steps = delta[name]
         values = base[name]
         error = max(map(_error, _blocks(steps), _blocks(values)))
-        step = _largest(steps)
-        is_real = step > NOISE * float(np.finfo(values.dtype).eps) * largest
-        if is_real and error > TOLERANCE * step and (round_number == 1 or error > CONVERGED * _largest(values)):
+        largest_step = _largest(steps)
+        is_above_noise = largest_step > NOISE * float(np.finfo(values.dtype).eps) * largest_of_update
+        is_distorted = error > TOLERANCE * largest_step
+        if not (is_above_noise and is_distorted):
+            continue
+        is_still_learning = round_number == 1 or error > CONVERGED * _largest(values)
+        if is_still_learning:
             names.append(name)
     return names
 
@@ -49,11 +56,11 @@ def rounded_channels(layout: Layout, tensors: Params, update: Params, base: Para
     """Return the channels of a site's answer that lose a real part of their values.
 
     Args:
-        layout: The round's channels. `Each` is not rounded.
+        layout: The round's channels. Only a `Sum` and a `Mean` are rounded.
         tensors: The answer.
         update: The result of the site's training, if it has trained.
         base: The round's model.
-        round_number: From 1.
+        round_number: The round, counted from 1.
     """
     names = []
     for name, channel in layout.channels.items():
@@ -62,11 +69,11 @@ def rounded_channels(layout: Layout, tensors: Params, update: Params, base: Para
             is_rounded = _is_too_fine(arrays, SUM_GRID)
         elif not isinstance(channel, Mean):
             is_rounded = False
-        elif channel.shape is not None:
+        elif channel.shape is not None:  # one array; without a shape, the channel has the model's tensors
             is_rounded = _is_too_fine(arrays, GRID)
         elif round_number == 1:
             is_rounded = _has_too_fine_tensor(arrays)
-        else:  # single tensors converge early
+        else:  # some tensors converge early and hardly change, so later rounds judge all of them together
             is_rounded = _is_too_fine(arrays, GRID) and not _has_converged(update, base)
         if is_rounded:
             names.append(name)
@@ -77,14 +84,15 @@ def _is_too_fine(arrays: list[Array], grid: float) -> bool:
     """Return whether a grid changes some values by more than `TOLERANCE` of the largest."""
     if any(TOLERANCE * _largest(_sample(array)) >= grid for array in arrays):
         return False
-    bound = TOLERANCE * max(map(_largest, arrays), default=0.0)
-    if not 0 < bound < grid:
+    tolerated_error = TOLERANCE * max(map(_largest, arrays), default=0.0)
+    if not 0 < tolerated_error < grid:
         return False
-    in_steps = (block.astype(np.float64) / grid for array in arrays for block in _blocks(array))
-    return any(grid * _largest(np.rint(steps) - steps) > bound for steps in in_steps)
+    in_grid_units = (block.astype(np.float64) / grid for array in arrays for block in _blocks(array))
+    return any(grid * _largest(np.rint(block) - block) > tolerated_error for block in in_grid_units)
 
 
 def _has_too_fine_tensor(arrays: list[Array]) -> bool:
+    """Return whether any one tensor is too fine for the grid, and is more than noise."""
     suspects = [array for array in arrays if _is_too_fine([array], GRID)]
     if not suspects:
         return False
@@ -93,6 +101,7 @@ def _has_too_fine_tensor(arrays: list[Array]) -> bool:
 
 
 def _has_converged(update: Params, base: Params) -> bool:
+    """Return whether the site has trained, and its steps are tiny beside the model's values or the grid."""
     if not update:
         return False
     return all(
@@ -102,12 +111,13 @@ def _has_converged(update: Params, base: Params) -> bool:
 
 def may_lose(stacked: Array, base: Array) -> Array:
     """Return for each of the stacked updates of one tensor whether `rounded_away` has to look at it."""
-    samples = stacked.reshape(len(stacked), base.size)[:, :: base.size // SAMPLE | 1]
+    samples = stacked.reshape(len(stacked), base.size)[:, :: _sample_stride(base.size)]
     bounds = TOLERANCE * np.abs(samples).max(axis=1, initial=0).astype(np.float64)
     return np.asarray((bounds > 0) & (bounds < _resolution(_sample(base))))
 
 
 def _error(steps: Array, values: Array) -> float:
+    """Return the largest difference between a step and what the aggregator's arithmetic leaves of it."""
     moved = (values + np.rint(steps.astype(np.float64) / GRID) * GRID).astype(values.dtype)
     return _largest(moved - values - steps)
 
@@ -121,12 +131,19 @@ def _may_lose(steps: Array, values: Array) -> bool:
 
 
 def _resolution(values: Array) -> float:
+    """Return a bound on the error of adding a step to these values: from the grid, and from their own type."""
     return GRID + float(np.finfo(values.dtype).eps) * _largest(values)
 
 
 def _sample(array: Array) -> Array:
-    return array.reshape(-1)[:: array.size // SAMPLE | 1]
+    return array.reshape(-1)[:: _sample_stride(array.size)]
+
+
+def _sample_stride(size: int) -> int:
+    """Return an odd stride, so that the sample of a matrix with 2**n columns does not stay in a few of them."""
+    return (size // SAMPLE) | 1
 
 
 def _largest(array: Array) -> float:
+    """Return the largest absolute value, without the copy that `numpy.abs` would make."""
     return float(max(array.max(initial=0), -array.min(initial=0)))

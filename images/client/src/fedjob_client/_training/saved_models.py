@@ -1,4 +1,7 @@
-"""Read a model that another program has saved as safetensors, and fit it to a trainer's."""
+"""Read a model that another program has saved as safetensors, and convert it to the types of a trainer's model.
+
+A job may start from such a file with ``model.initFrom``. Unlike a job's own checkpoints, it can have many types.
+"""
 
 from typing import Final
 
@@ -13,9 +16,19 @@ from fedjob_protocol._numerics.tensors import Block
 TYPES: Final = {
     "BOOL": "?",
     "C64": "<c8",
-    **{f"F{8 * size}": f"<f{size}" for size in (2, 4, 8)},
-    **{f"{kind.upper()}{8 * size}": f"<{kind}{size}" for kind in "iu" for size in (1, 2, 4, 8)},
+    "F16": "<f2",
+    "F32": "<f4",
+    "F64": "<f8",
+    "I8": "<i1",
+    "I16": "<i2",
+    "I32": "<i4",
+    "I64": "<i8",
+    "U8": "<u1",
+    "U16": "<u2",
+    "U32": "<u4",
+    "U64": "<u8",
 }
+"""NumPy's type for each one of safetensors."""
 COUNTER: Final = "num_batches_tracked"
 """Ending of the name of BatchNorm's counter, which most trainers leave out of their model."""
 
@@ -38,7 +51,11 @@ def _array(name: str, dtype: str, data: bytes) -> Array:
 
 
 def in_types_of(own: Params, saved: Params) -> Params:
-    """Convert saved tensors to the types of a trainer's model, as PyTorch does when it loads them."""
-    arrays = {name: as_floats(array) for name, array in saved.items() if name in own or not name.endswith(COUNTER)}
+    """Convert saved tensors to the types of the trainer's ``own`` model, as PyTorch does when it loads them."""
+    unused_counters = {name for name in saved if name.endswith(COUNTER) and name not in own}
+    arrays = {name: as_floats(array) for name, array in saved.items() if name not in unused_counters}
     with np.errstate(over="ignore"):  # the caller refuses values that are not finite
-        return {name: array.astype(own.get(name, array).dtype, copy=False) for name, array in arrays.items()}
+        for name, array in arrays.items():
+            if name in own:
+                arrays[name] = array.astype(own[name].dtype, copy=False)
+    return arrays

@@ -2,6 +2,10 @@
 
 `fedjob_client.testing` and the checks before a job use this to run an algorithm on several trainers, without an
 operator, an aggregator or a network.
+
+The *base* is the model that a round starts from, and its *preparation* says how a table's rows are encoded. A round may
+begin with *queries* to all sites. Its *layout* then lists the parts of each site's answer, and how they are added up:
+as weighted means, as exact sums, or not at all, for strategies that compare single updates.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -48,11 +52,11 @@ class Simulation:
     """The end of an algorithm's rounds."""
 
     state: State
-    """After the last round, whose number is ``state.round``."""
+    """The state after the last round, whose number is ``state.round``."""
     results: tuple[Result, ...]
-    """Those of `Algorithm.report`."""
+    """The results of `Algorithm.report`."""
     warnings: tuple[str, ...] = ()
-    """Those of the survey of tables."""
+    """The warnings from comparing the sites' tables before round 1."""
 
 
 def run_rounds(
@@ -70,38 +74,45 @@ def run_rounds(
     traits = algorithm.traits
     first = trainers[0]
     initial = checked_params(first.init(init_seed(seed=training.seed)))
-    dtype = None if traits.trains or traits.grows_model else np.float64
+    keeps_types = traits.trains or traits.grows_model
+    dtype = None if keeps_types else np.float64
     params = {name: np.array(array, dtype) for name, array in initial.items()}
     base = LoadedModel(digest="", round=0, params=params, preparation=preparation)
-    statistics = statistics_among(params, described(first, params))
-    clip_norm = getattr(getattr(algorithm, "strategy", None), "clip_norm", None)
+    statistics = statistics_among(params, described(first, params))  # measured tensors, as those of BatchNorm
+    strategy = getattr(algorithm, "strategy", None)  # only an algorithm that averages updates has one
+    clip_norm = getattr(strategy, "clip_norm", None)
     caches = [SiteCache() for _ in trainers]
     with TemporaryDirectory(prefix="fedjob-memory-") as folder:
-        sites = [
-            partial(ClientSite, trainer, index=at, folder=Path(folder, str(at)), cache=caches[at])
-            for at, trainer in enumerate(trainers)
+        site_factories = [
+            partial(ClientSite, trainer, index=index, folder=Path(folder, str(index)), cache=caches[index])
+            for index, trainer in enumerate(trainers)
         ]
         for number in range(1, rounds + 1):
             model = Tensors.of(base.params)
             arrays = Tensors.of(base.arrays or {})
-            state, counted = restored(traits, number, model, arrays, base.metadata, preparation)
-            step = RoundStep(algorithm, state.replace(statistics=statistics), counted)
+            # For each site, the last round in which its answer counted says which of its memories is valid.
+            state, last_counted_rounds = restored(traits, number, model, arrays, base.metadata, preparation)
+            step = RoundStep(algorithm, state.replace(statistics=statistics), last_counted_rounds)
             answers = {}
             weights = {}
             if traits.has_queries:
-                _run_queries(step, [site(base, None).respondent(algorithm, number) for site in sites], on_query)
-            for index in sorted(participants(number)) if participants else range(len(trainers)):
-                upload = _answer(algorithm, trainers[index], base, number, index, training, sites[index])
-                if upload.examples or not step.layout.keeps_updates:
-                    answers[index] = arrays_of(upload, DType.F64) | arrays_of(upload, DType.F32)
-                    weights[index] = upload.examples if weighting is Weighting.EXAMPLES else min(upload.examples, 1)
+                sites = (make_site(base, train=None) for make_site in site_factories)
+                _run_queries(step, [site.respondent(algorithm, number) for site in sites], on_query)
+            indices = sorted(participants(number)) if participants else range(len(trainers))
+            for index in indices:
+                upload = _answer(algorithm, trainers[index], base, number, index, training, site_factories[index])
+                if step.layout.keeps_updates and not upload.examples:  # its zeros would count in a median
+                    continue
+                answers[index] = arrays_of(upload, DType.F64) | arrays_of(upload, DType.F32)
+                weights[index] = upload.examples if weighting is Weighting.EXAMPLES else min(upload.examples, 1)
             after = step.finish(Totals(_totals(step.layout, answers, weights, clip_norm), weights, len(trainers)))
             metadata = {**after.metadata, ROUND_KEY: str(number)}
             base = replace(base, round=number, params=_read(after.model), arrays=_read(after.arrays), metadata=metadata)
             if has_ended(after.state):
                 break
-    kept = {name: array for name, array in (base.arrays or {}).items() if name in after.state.arrays}
-    return Simulation(state=after.state.replace(model=base.params, arrays=kept), results=after.results)
+    stored_arrays = base.arrays or {}
+    state_arrays = {name: array for name, array in stored_arrays.items() if name in after.state.arrays}
+    return Simulation(state=after.state.replace(model=base.params, arrays=state_arrays), results=after.results)
 
 
 def _run_queries(
@@ -119,7 +130,10 @@ def _run_queries(
 
 def has_ended(state: State) -> bool:
     """Return whether a job would take no further step."""
-    return state.conclusion is not None or (state.fit is not None and state.fit.state is not FitState.MOVING)
+    if state.conclusion is not None:
+        return True
+    regression = state.fit
+    return regression is not None and regression.state is not FitState.MOVING
 
 
 def _answer(
@@ -134,50 +148,54 @@ def _answer(
     config = training.model_copy(update={"seed": training_seed(seed=training.seed, round_number=number, index=index)})
     task = TrainTask.model_construct(config=config)  # type: ignore[call-arg]  # nothing is fetched or sent
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
-    names = narrow_tensors(trainer, base.params, config, algorithm.traits)
-    return narrowed(make_site(base, train).answer(algorithm, number, ""), base.params, names, config)
+    quantized_names = narrow_tensors(trainer, base.params, config, algorithm.traits)
+    update = make_site(base, train).answer(algorithm, number, machine="")
+    return narrowed(update, base.params, quantized_names, config)
 
 
 def _read(tensors: Tensors) -> Params:
+    """Compute lazy tensors, in the types in which a checkpoint would store them."""
     return {name: tensors[name].astype(spec.dtype.numpy) for name, spec in tensors.specs.items()}
 
 
 def _totals(
     layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int], clip_norm: float | None
 ) -> dict[str, Any]:
+    """Add the sites' answers up as the aggregator does, and return the total of each part by its name."""
     if layout.weighted.elements and not any(weights.values()):
         raise AlgorithmError("no site of this round has examples")
     if layout.keeps_updates:
         return {UPDATE: _UpdatesInMemory(layout, answers, weights)}
     sums = Accumulator(layout.weighted)
     exact = ExactSums(layout.exact, layout.per_site)
-    bits = SCALE_BITS
-    begins = flat_begins(layout.weighted)
+    offsets = flat_begins(layout.weighted)  # of each weighted tensor in the flat sums
     for index, tensors in answers.items():
         exact.add(index, tensors)
-        if not all(np.isfinite(tensors[name]).all() for name in begins):
+        if not all(np.isfinite(tensors[name]).all() for name in offsets):
             raise AlgorithmError(f"contribute: a Mean of site {index} is not finite")
         if not weights[index]:
             continue
-        limit = fitting(weights[index], len(answers), bits)
-        fold = partial(sums.fold, NumpyKernels(), scale_bits=bits, weight=weights[index], limit=limit)
-        factor, _ = clipping((tensors[name].ravel() for name in begins), clip_norm)
-        for name, begin in begins.items():
-            fold_scaled(fold, begin, tensors[name].ravel(), factor)
-    return layout.unpack(partial(sums.quotients, total_weight=sum(weights.values()), scale_bits=bits), exact.totals())
+        limit = fitting(weights[index], len(answers), SCALE_BITS)  # larger values could overflow the integers
+        add = partial(sums.fold, NumpyKernels(), scale_bits=SCALE_BITS, weight=weights[index], limit=limit)
+        clip_factor, _norm = clipping((tensors[name].ravel() for name in offsets), clip_norm)
+        for name, offset in offsets.items():
+            fold_scaled(add, offset, tensors[name].ravel(), clip_factor)
+    read_means = partial(sums.quotients, total_weight=sum(weights.values()), scale_bits=SCALE_BITS)
+    return layout.unpack(read_means, exact.totals())
 
 
 class _UpdatesInMemory:
-    """The total of ``Each(None)``."""
+    """All sites' updates as the rows of a matrix, for a strategy that compares them, such as Krum."""
 
     block_elements = BLOCK_ELEMENTS
 
     def __init__(self, layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int]) -> None:
-        self.clients = [*answers]
-        self.examples = [*weights.values()]
+        self.clients = list(answers)
+        self.examples = list(weights.values())
         self.findings = dict[int, Finding]()
         specs = layout.weighted.tensors
-        self._rows = np.stack([np.concatenate([each[at.name].ravel() for at in specs]) for each in answers.values()])
+        rows = [np.concatenate([answer[spec.name].ravel() for spec in specs]) for answer in answers.values()]
+        self._rows = np.stack(rows)
 
     def read(self, positions: Sequence[int], begin: int, count: int) -> Array:
         return self._rows[[*positions], begin : begin + count]

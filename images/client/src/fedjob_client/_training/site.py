@@ -4,6 +4,9 @@ An algorithm's ``contribute`` gets a ``site``, through which it may train, read 
 rounds. `ClientSite` is that object, and refuses whatever the algorithm's traits do not declare. A client cannot know
 whether its answer has counted, so the round's state names the round whose memory is valid. Otherwise a late answer
 would change the memory, and Scaffold would drift.
+
+The *base* is the model that the round starts from, and ``number`` is the round. *Queries* are questions that the
+aggregator may put to all sites before they contribute. A *channel* is one named part of an answer.
 """
 
 import logging
@@ -41,6 +44,7 @@ _log = logging.getLogger(__name__)
 
 @contextmanager
 def _as_client_errors() -> Iterator[None]:
+    """Turn an algorithm's errors into the client's. Those that fedjob has worded quote no data, and may be sent."""
     try:
         yield
     except DisclosureError as error:
@@ -89,14 +93,16 @@ class ClientSite:
         self._is_querying = False
 
     def respondent(self, algorithm: Algorithm, number: int) -> Callable[[Query], Sums]:
-        """Check the site's limits, and return what answers the queries of a round. Both raise as `answer` does."""
-        self._cache.is_used = self._is_querying = True
+        """Check the site's limits, and return a function that answers queries. Both raise as `answer` does."""
+        self._is_querying = True
+        self._cache.is_used = True  # a process with many clients then keeps this trainer loaded
         with _as_client_errors():
             step = self._step(algorithm, number)
             algorithm.check_disclosure(step.state, self)
 
         def respond(query: Query) -> Sums:
-            vars(self).pop("memory", None)  # only the changes of `contribute` count
+            # Drop the cached property, and with it any change by the last query: only `contribute` may change memory.
+            vars(self).pop("memory", None)
             try:
                 with _as_client_errors():
                     return step.answer_query(query, self)
@@ -125,12 +131,17 @@ class ClientSite:
         else:
             training, report = self._trained
             examples = training.examples
-        if self._traits.has_site_code and examples:  # a plain update is checked with its training
+        # Without code of the algorithm at the sites, the answer is the update, which its training has checked.
+        if self._traits.has_site_code and examples:
             report = self._with_rounding_noticed(report, step, tensors)
         return encode_update(tensors, examples, report)
 
     def _with_rounding_noticed(self, report: TrainingReport, step: RoundStep, tensors: Params) -> TrainingReport:
-        update = dict(self._trained[0].update) if self._trained else {}
+        """Add a notice to the report if the values of some channel are too small for the aggregator's sums."""
+        update: Params = {}
+        if self._trained is not None:
+            training, _report = self._trained
+            update = dict(training.update)
         channels = rounded_channels(step.layout, tensors, update, self._base.params, step.state.round)
         for channel in channels:
             _warn_of_rounding(channel)
@@ -140,13 +151,14 @@ class ClientSite:
         return report.model_copy(update={"notices": (*notices, Notice.ROUNDED)})
 
     def _step(self, algorithm: Algorithm, number: int) -> RoundStep:
+        """Restore the algorithm's state, and note the last round in which this client's answer counted."""
         base = self._base
         self._traits = algorithm.traits
         model = Tensors.of(base.params)
         arrays = Tensors.of(base.arrays or {})
-        state, counted = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
-        self._counted = counted.get(self._index, 0)
-        return RoundStep(algorithm, state, counted)
+        state, counted_rounds = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
+        self._counted_round = counted_rounds.get(self._index, 0)  # 0: in none so far
+        return RoundStep(algorithm, state, counted_rounds)
 
     @property
     def cache(self) -> MutableMapping[str, Any]:
@@ -175,12 +187,12 @@ class ClientSite:
         """The arrays of the last round in which its answer counted."""
         if not self._traits.keeps_memory:
             raise AlgorithmError("the algorithm uses site.memory; declare the trait keeps_memory")
-        if not self._counted:
+        if not self._counted_round:
             return {}
-        if self._counted not in set(self._store):
-            lost = f"client {self._index} has lost the algorithm's memory of round {self._counted}"
+        if self._counted_round not in set(self._store):
+            lost = f"client {self._index} has lost the algorithm's memory of round {self._counted_round}"
             raise RefusedError(f"state: {lost}; restore its state folder, or start a new job with spec.model.initFrom")
-        return {name: array.copy() for name, array in self._store[self._counted].items()}
+        return {name: array.copy() for name, array in self._store[self._counted_round].items()}
 
     def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
         """Train the round's model."""
@@ -201,7 +213,8 @@ class ClientSite:
             arrays[name] = array.astype(tensor.dtype)
         assert self._train is not None
         self._trained = self._train(arrays if self._traits.needs_sgd else None, float(proximal_mu))
-        return self._trained[0]
+        training, _report = self._trained
+        return training
 
     def _examples(self) -> int:
         """Return the weight of an answer without a training."""
@@ -219,7 +232,8 @@ class ClientSite:
         return Folder(self._folder / "memory")
 
     def _keep_memory(self, number: int) -> None:
+        """Store this round's memory. Keep the last valid one too, in case this round's answer does not count."""
         store = self._store
         store[number] = {name: as_floats(value, f"site.memory[{name!r}]") for name, value in self.memory.items()}
-        for other in set(store) - {number, self._counted}:
+        for other in set(store) - {number, self._counted_round}:
             del store[other]

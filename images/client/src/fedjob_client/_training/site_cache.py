@@ -11,17 +11,18 @@ from fedjob_protocol._tables.preparation import Preparation
 
 
 class SiteCache:
-    """Belongs to one trainer, which reads its rows once. It is beside the trainer, so it is never stored as state."""
+    """The cache for one trainer's rows. It is no attribute of the trainer, so it is never stored with its state."""
 
     def __init__(self) -> None:
         self._values: dict[str, Any] = {}
         self._preparation: Preparation | None = None
         self.is_used = False
-        """True if a host should keep the trainer: it has answered queries, or an algorithm has looked here."""
+        """True after a query or any access. A process with many clients then keeps this trainer loaded."""
 
     def values(self, preparation: Preparation | None) -> MutableMapping[str, Any]:
         """Return the entries that were made under a preparation."""
-        if preparation is not self._preparation and preparation != self._preparation:
+        is_unchanged = preparation is self._preparation or preparation == self._preparation  # identity is faster
+        if not is_unchanged:
             self._values = {}
         self._preparation = preparation
         self.is_used = True

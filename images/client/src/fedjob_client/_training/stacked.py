@@ -29,7 +29,8 @@ from fedjob_protocol._numerics.tensors import BLOCK_BYTES, TensorSchema, xxh3_of
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, TrainingReport
 from fedjob_protocol.algorithms import Training
 
-_log: Final = logging.getLogger("fedjob_client._training.training")  # which a host quietens
+# The logger of single trainings, so that a process with many clients quietens both together.
+_log: Final = logging.getLogger("fedjob_client._training.training")
 
 
 class CheckedStack:
@@ -40,7 +41,7 @@ class CheckedStack:
         base: The model of the round.
         number: The round.
         seconds: Each client's share of the time.
-        machine: For the reports.
+        machine: The description of the hardware, for the reports.
     """
 
     def __init__(self, stack: StackedUpdates, base: Params, number: int, *, seconds: float, machine: str) -> None:
@@ -50,22 +51,26 @@ class CheckedStack:
         self._seconds = seconds
         self._machine = machine
         lanes = len(stack.examples)
-        first = {name: array[0] for name, array in stack.deltas.items()}
-        check_shapes(first, base, "train returned other arrays than the model has")
-        self._schema = schema = TensorSchema.of_arrays(base).as_delta()
-        parts = [stack.deltas[spec.name].reshape(lanes, spec.elements) for spec in schema.tensors]
-        self._rows = rows = np.concatenate(parts, axis=1, dtype="<f4")
-        rows[np.equal(stack.examples, 0)] = 0  # they are often NaN
+        first_update = {name: array[0] for name, array in stack.deltas.items()}
+        check_shapes(first_update, base, "train returned other arrays than the model has")
+        self._schema = TensorSchema.of_arrays(base).as_delta()
+        parts = [stack.deltas[spec.name].reshape(lanes, spec.elements) for spec in self._schema.tensors]
+        rows = np.concatenate(parts, axis=1, dtype="<f4")
+        rows[np.equal(stack.examples, 0)] = 0  # the update of a client without examples is often NaN
+        self._rows = rows
         self._largest = np.maximum(rows.max(axis=1, initial=0), -rows.min(axis=1, initial=0))
+        """For each lane, its largest absolute value."""
         self._may_lose = np.logical_or.reduce([may_lose(stack.deltas[name], base[name]) for name in base])
+        """For each lane, whether some tensor changes so little that the aggregator's rounding may lose the change."""
 
     def delta(self, lane: int) -> Params:
         """Return a client's update as views of its row."""
         row = self._rows[lane]
-        return {
-            place.spec.name: row[place.begin // row.itemsize : place.end // row.itemsize].reshape(place.spec.shape)
-            for place in self._schema.placements
-        }
+        delta = {}
+        for placement in self._schema.placements:  # the range of each tensor, in bytes
+            values = row[placement.begin // row.itemsize : placement.end // row.itemsize]
+            delta[placement.spec.name] = values.reshape(placement.spec.shape)
+        return delta
 
     def examples(self, lane: int) -> int:
         """Return the weight of a client's update."""
@@ -79,8 +84,9 @@ class CheckedStack:
         """Return a client's report; raise `ClientError` if its update is not valid."""
         stack = self._stack
         number = self._number
-        check_examples(examples := stack.examples[lane])
-        if not np.isfinite(self._largest[lane]):
+        examples = stack.examples[lane]
+        check_examples(examples)
+        if not np.isfinite(self._largest[lane]):  # find the tensor, so that the error names it
             for name, array in self.delta(lane).items():
                 check_finite(array, name, "train")
         epochs = stack.epochs[lane] if examples else ()
@@ -94,28 +100,32 @@ class CheckedStack:
             if rounded:
                 _log.info("round %d: rounding loses a part of the change of %s", number, shortened(rounded, MAX_NAMED))
         is_zero = bool(examples) and not self._largest[lane]
-        told = evenly_spaced(range(len(epochs))[-MAX_KEPT_EPOCHS:], MAX_EPOCH_METRICS)
+        notices = notices_of(metrics, left_out, is_secret=has_secret_noise, is_rounded=bool(rounded), is_zero=is_zero)
+        recent_positions = range(len(epochs))[-MAX_KEPT_EPOCHS:]
+        reported_epochs = []
+        for position in evenly_spaced(recent_positions, MAX_EPOCH_METRICS):
+            is_last = position == len(epochs) - 1
+            reported_epochs.append(self._epoch(lane, position, metrics if is_last else None))
         return TrainingReport(
-            notices=notices_of(
-                metrics, left_out, is_secret=has_secret_noise, is_rounded=bool(rounded), is_zero=is_zero
-            ),
+            notices=notices,
             train_seconds=round(self._seconds, 6),
             metrics=metrics,
-            epochs=tuple(self._epoch(lane, at, metrics if at == len(epochs) - 1 else None) for at in told),
+            epochs=tuple(reported_epochs),
             machine=self._machine,
         )
 
     def encoded(self, lane: int, report: TrainingReport) -> EncodedUpdate:
-        """Return a client's plain update, with the bytes of `encode_update`."""
+        """Return a client's update for its upload, with the same bytes as after a single training."""
         header = memoryview(self._schema.plain_header)
         data = self._rows[lane].view(np.uint8).data.toreadonly()
-        blocks = (header, *(data[at : at + BLOCK_BYTES] for at in range(0, len(data), BLOCK_BYTES)))
+        data_blocks = [data[start : start + BLOCK_BYTES] for start in range(0, len(data), BLOCK_BYTES)]
+        blocks = (header, *data_blocks)
         size = len(header) + len(data)
         examples = int(self._stack.examples[lane])
         return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
     def training(self, lane: int, report: TrainingReport, *, is_corrected: bool) -> Training:
-        """Return a client's training for an algorithm with code at the sites."""
+        """Return the result of ``site.train``. An algorithm that has corrected the gradients also gets step sizes."""
         stack = self._stack
         delta = self.delta(lane)
         sizes = {}
@@ -130,7 +140,8 @@ class CheckedStack:
         stack = self._stack
         validation = stack.validations[lane][position] if stack.validations else {}
         if validation or metrics is None:
-            metrics = finite_metrics({**stack.epochs[lane][position], **validation})[0]
+            metrics, _not_finite = finite_metrics({**stack.epochs[lane][position], **validation})
         if _log.isEnabledFor(logging.INFO):
             _log.info("round %d: epoch %d: %s", self._number, position + 1, metrics_text(metrics))
-        return {"epoch": position + 1} | metrics | {"epoch": position + 1}
+        numbered: Metrics = {"epoch": position + 1}
+        return numbered | metrics | numbered  # the number comes first, and replaces a metric of the same name

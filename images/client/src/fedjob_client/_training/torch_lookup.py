@@ -25,4 +25,5 @@ def is_torch_trainer(trainer: object) -> bool:
 
 def is_torch_subclass(factory: object) -> bool:
     """Return whether the factory of a trainer is a class that derives from `TorchTrainer`."""
-    return torch_trainer_class() in getattr(factory, "__mro__", ())
+    base_classes = getattr(factory, "__mro__", ())  # a function has none
+    return torch_trainer_class() in base_classes

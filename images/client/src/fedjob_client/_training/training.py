@@ -3,6 +3,9 @@
 `initial`, `train` and `evaluate` run in the trainers' thread, once for each task of a client. The *base* is the model
 that a round starts from. A client uploads the *delta*, its trained model less the base, because small numbers keep
 their precision in float32. The second half of this file checks the results of a user's methods.
+
+A model's *preparation* says how a table's rows are encoded. A *correction* is added to each gradient, as by Scaffold.
+A *notice* is a flag in a training's report, from which the job warns.
 """
 
 import logging
@@ -81,6 +84,7 @@ MAX_KEPT_EPOCHS: Final = 1000
 MAX_LOGGED_EPOCHS: Final = 100
 """Epochs that are logged per training, evenly spaced."""
 MAX_NAMED: Final = 5
+"""The most tensors or metrics that a message names."""
 FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
 
 
@@ -110,10 +114,12 @@ def _blas() -> str:
     """Return the BLAS of NumPy. Other packages may bring their own."""
     libraries = [library for library in threadpool_info() if library["user_api"] == "blas"]
     of_numpy = [library for library in libraries if "numpy" in library["filepath"]]
-    for library in of_numpy or libraries:
-        kernels = library.get("architecture") or library.get("version") or ""
-        return f"{library['internal_api']} {kernels}, threads {library['num_threads']}"
-    return "no blas known"
+    candidates = of_numpy or libraries
+    if not candidates:
+        return "no blas known"
+    library = candidates[0]
+    kernels = library.get("architecture") or library.get("version") or ""
+    return f"{library['internal_api']} {kernels}, threads {library['num_threads']}"
 
 
 def _cpu() -> str:
@@ -146,9 +152,10 @@ class TrainingProgress:
     def on_epoch(self, epoch: int, metrics: Mapping[str, float]) -> None:
         """Implement `TrainConfig.on_epoch`."""
         self.check_cancelled()
-        self.metrics = finite_metrics(metrics)[0]
+        self.metrics, _not_finite = finite_metrics(metrics)
         self.epoch = int(epoch)
-        self.history.append({"epoch": self.epoch} | self.metrics | {"epoch": self.epoch})
+        numbered: Metrics = {"epoch": self.epoch}  # it comes first, and replaces a metric of the same name
+        self.history.append(numbered | self.metrics | numbered)
         interval = math.ceil((self.steps or self.epochs) / MAX_LOGGED_EPOCHS)
         if self.steps:  # the number of passes is not known here
             if (self.epoch - 1) % interval == 0:
@@ -190,7 +197,8 @@ def train(  # noqa: PLR0913 - the parts of a site
     table = table_of(trainer)
     if job is None and table is not None:
         job = table.config
-    algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
+    strategy = job.site_algorithm if job else StrategySettings()  # FedAvg by default
+    algorithm = as_algorithm(load(strategy))
     train_once = train_once or partial(_train_once, trainer, base, round_number, task, progress)
     make_site = partial(ClientSite, trainer, base, train_once, index=job.index if job else 0, cache=site_cache)
     if context is None:
@@ -213,6 +221,7 @@ def _train_once(
     correction: Params | None,
     proximal_mu: float,
 ) -> tuple[Training, TrainingReport]:
+    """Call the trainer, and return its checked delta with the report. This is what ``site.train`` runs."""
     began = time.perf_counter()
     config = task.config.model_copy(update={"proximal_mu": proximal_mu}) if proximal_mu else task.config
     progress.round = round_number
@@ -228,11 +237,12 @@ def _train_once(
         check_cancelled=progress.check_cancelled,
         correction=correction,
     )
+    # `lent` copies the base, unless the trainer is known to only read it.
     update, unread = _watched_training(trainer, lent(trainer, base.params, "train"), train_config)
     seconds = time.perf_counter() - began
     progress.check_cancelled()
-    delta, is_whole = _returned(update, base.params)
-    # Without the trainer's dict, the arrays that it has not kept can take their own differences.
+    delta, is_whole = _returned_arrays(update, base.params)
+    # Drop the trainer's dict of arrays. An array that nothing else refers to is then overwritten with its delta.
     update = Update(delta={}, num_examples=update.num_examples, metrics=update.metrics, step_sizes=update.step_sizes)
     _subtract(delta, base.params if is_whole else None)
     metrics, left_out = finite_metrics(update.metrics if update.num_examples else {})
@@ -245,7 +255,7 @@ def _train_once(
     notices = notices_of(
         metrics,
         left_out,
-        is_secret=privacy_source() is not None,
+        is_secret=privacy_source() is not None,  # a library for differential privacy is loaded
         is_rounded=bool(rounded),
         is_zero=bool(update.num_examples) and _is_zero(delta),
         lacks_tensors=getattr(trainer, "lacks_tensors", False),
@@ -273,7 +283,7 @@ def notices_of(
     is_zero: bool,
     lacks_tensors: bool = False,
 ) -> tuple[Notice, ...] | None:
-    """Return the notices of a training, which has these `finite_metrics`."""
+    """Return the notices of a training. ``metrics`` are its finite ones, and ``left_out`` names the others."""
     notices = []
     if is_secret:
         notices.append(Notice.SECRET_NOISE)
@@ -289,15 +299,16 @@ def notices_of(
 
 
 def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> tuple[Update, list[str]]:
-    """Call the trainer, and return the settings that it did not read too."""
+    """Call the trainer. Return its update, and the names of the settings that it never read."""
     if type(trainer) is BuiltinTrainer:  # it reads them all, and its steps may take only microseconds
         return trained(trainer, params, config), []
     reads: set[str] = set()
-    return trained(trainer, params, WatchedConfig.of(config, reads)), unread_training(config, reads)
+    update = trained(trainer, params, WatchedConfig.of(config, reads))
+    return update, unread_training(config, reads)
 
 
 def _is_zero(delta: Params) -> bool:
-    """Return whether an update is all zeros. Its first values settle most, so a large one is not read again."""
+    """Return whether an update is all zeros. Its first values usually disprove that, without reading all of it."""
     if any(array.reshape(-1)[:SAMPLE].any() for array in delta.values()):
         return False
     return not any(array.any() for array in delta.values())
@@ -316,9 +327,16 @@ def checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict
 
 def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
     """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
+
+    def replace_seed(secret_seed: int) -> None:
+        vars(config).update(seed=secret_seed)  # the config is frozen
+
     try:
-        with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
-            getattr(trainer, "_fedjob_reset_module", lambda: None)()  # a TorchTrainer may have its own train
+        # `named` turns errors of the GPU's driver into ours.
+        with named("training on the GPU"), secret_noise(replace_seed):
+            # A TorchTrainer is reset here and not in its ``train``, which a subclass may replace.
+            reset_module = getattr(trainer, "_fedjob_reset_module", lambda: None)
+            reset_module()
             return trainer.train(params, config)
     except (Cancelled, GpuFailedError):
         raise
@@ -350,7 +368,7 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
     params = checked_params(trainer.init(task.seed))
     if given is not None:
         params = fitted(trainer, given.params, params)
-    make_own(params)
+    make_own(params)  # copies the arrays that the trainer could still change
     seconds = time.perf_counter() - began
     report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
     description = described(trainer, params)
@@ -392,7 +410,8 @@ def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[
 
 def evaluated(trainer: Trainer, params: Params, config: EvalConfig) -> tuple[Metrics, list[str]]:
     """Call the trainer's ``evaluate``, and return its `finite_metrics`."""
-    with named("evaluating on the GPU"), getattr(trainer, "module_in_evaluation", nullcontext)():
+    evaluation_mode = getattr(trainer, "module_in_evaluation", nullcontext)  # only a TorchTrainer has one
+    with named("evaluating on the GPU"), evaluation_mode():
         return finite_metrics(trainer.evaluate(params, config), what="evaluate")
 
 
@@ -459,15 +478,15 @@ def delta_of(update: Any, base: Params) -> Params:
         TrainerError: It is not an `Update`, has other arrays than ``base``, or no valid number of examples.
         NonFiniteError: A value is NaN or infinite, or its difference exceeds float32.
     """
-    arrays, is_whole = _returned(update, base)
+    arrays, is_whole = _returned_arrays(update, base)
     _subtract(arrays, base if is_whole else None)
     return arrays
 
 
-def _returned(update: Any, base: Params) -> tuple[Params, bool]:
+def _returned_arrays(update: Any, base: Params) -> tuple[Params, bool]:
     """Return an update's arrays in a new dict, and whether they are a whole model instead of a difference."""
     if not isinstance(update, Update):
-        raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
+        raise TrainerError(f"train returned {_type_name(update)}; it has to return an Update")
     check_examples(update.num_examples)
     if update.num_examples == 0:  # its arrays are often NaN
         return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}, False
@@ -510,15 +529,16 @@ def finite_metrics(metrics: Any, *, what: str = "train") -> tuple[Metrics, list[
         TrainerError: They are not a mapping.
     """
     if not isinstance(metrics, Mapping):
-        raise TrainerError(f"{what} returned {_kind(metrics)} as metrics, expected a dict of numbers")
+        raise TrainerError(f"{what} returned {_type_name(metrics)} as metrics, expected a dict of numbers")
     numbers: Metrics = {}
     for name, value in metrics.items():
         if isinstance(name, str) and 1 <= len(name) <= MAX_METRIC_NAME:
             with suppress(TypeError, ValueError, OverflowError, RuntimeError):  # the last is PyTorch's
                 numbers[name] = float(value)
-    kept = foremost(numbers)
+    kept = foremost(numbers)  # as many names as fit into a message
     if len(kept) < len(metrics):
-        _warn_of_dropped(shortened([str(name)[:MAX_METRIC_NAME] for name in metrics if name not in kept], MAX_NAMED))
+        dropped = [str(name)[:MAX_METRIC_NAME] for name in metrics if name not in kept]
+        _warn_of_dropped(shortened(dropped, MAX_NAMED))
     finite = {name: numbers[name] for name in kept if math.isfinite(numbers[name])}
     return finite, [name for name in kept if name not in finite]
 
@@ -536,14 +556,14 @@ def _warn_of_dropped(names: str) -> None:
 def _arrays(value: Any, what: str) -> Params:
     """Validate names and types of arrays, not their values."""
     if not isinstance(value, Mapping) or not value:
-        raise TrainerError(f"{what} returned {_kind(value)}, expected a dict with at least one numpy array")
+        raise TrainerError(f"{what} returned {_type_name(value)}, expected a dict with at least one numpy array")
     params: Params = {}
     for name, array in value.items():
         if not isinstance(name, str) or not name:
             raise TrainerError(f"{what} returned a dict with the key {name!r}; expected strings")
         if not isinstance(array, np.ndarray | np.generic):
             hint = "; convert it with .detach().cpu().numpy()" if hasattr(array, "detach") else ""
-            raise TrainerError(f"{what} returned {name!r} as {_kind(array)}, expected a numpy array{hint}")
+            raise TrainerError(f"{what} returned {name!r} as {_type_name(array)}, expected a numpy array{hint}")
         if array.dtype not in FLOAT_TYPES:
             raise TrainerError(
                 f"{what} returned {name!r} of type {array.dtype}, expected float32 or float64: keep counters in the "
@@ -558,9 +578,10 @@ def check_finite(array: Array, name: str, what: str) -> None:
     if all_finite(array):
         return
     bad = int(array.size - np.isfinite(array).sum())
-    remedy = (
-        "a lower learningRate often helps" if what == "train" else "keep a constant, such as a mask, in the trainer"
-    )
+    if what == "train":
+        remedy = "a lower learningRate often helps"
+    else:
+        remedy = "keep a constant, such as a mask, in the trainer"
     raise NonFiniteError(f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; {remedy}")
 
 
@@ -574,6 +595,6 @@ def _delta(array: Array, base: Array | None, name: str, whole: Array | None = No
     raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
 
 
-def _kind(value: Any) -> str:
+def _type_name(value: Any) -> str:
     kind = type(value)
     return "None" if value is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")

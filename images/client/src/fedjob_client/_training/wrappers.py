@@ -4,9 +4,10 @@ The *inner* trainer is the one that the job names: a built-in one, or the user's
 
     TableTrainer -> Personal -> the inner trainer
 
-`TableTrainer` holds data that need a survey, such as a table. It creates the rest of the chain only when it is
-*prepared*, that is, told how rows become examples. `Personal` keeps the layers of ``model.exclude`` at the client.
-Code that has a `Loaded` job uses its properties ``table``, ``examples`` and ``inner`` instead.
+`TableTrainer` holds data, such as a table, that the sites compare in a *survey* before round 1. It creates the rest of
+the chain only when it is *prepared*, that is, told how rows become examples. `Personal` keeps the layers of
+``model.exclude`` at the client. Code that has a `Loaded` job uses its properties ``table``, ``examples`` and ``inner``
+instead of these functions.
 """
 
 from typing import Any

@@ -30,7 +30,10 @@ def check_class(trainer_class: type) -> None:
 
 
 def _factory_for(trainer_class: type) -> GroupFactory:
-    """Accept subclasses, but no wrapper that forwards attributes: a group would bypass the wrapper's `train`."""
+    """Return the function that creates a group for a class of trainers.
+
+    Subclasses are accepted. A wrapper that forwards attributes is not, since a group would bypass its ``train``.
+    """
     if issubclass(trainer_class, BuiltinTrainer):
         return _dense_group
     if _is_torch_trainer(trainer_class):

@@ -2,6 +2,7 @@
 
 `SiteTable` calls this for each file, before it holds rows out. The table's `Design` names the label, and for a
 survival model the time; the label is then the event. The checks raise `ColumnError`.
+The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no.
 """
 
 from dataclasses import replace
@@ -25,9 +26,10 @@ def labelled_rows(table: Table, design: Design, model: str | None) -> Rows:
     if design.outcome is not Outcome.VALUES:
         label = as_category(label)
     outcome = label if design.positive is None else as_yes_or_no(label, design.positive)
-    rows = Rows(table=table, label=label, outcome=outcome, numbers=np.flatnonzero(~gaps(label)))
+    has_label = ~gaps(label)
+    rows = Rows(table=table, label=label, outcome=outcome, numbers=np.flatnonzero(has_label))
     if design.time is not None:
-        column_of(table, design.time, "for the time")
+        column_of(table, design.time, "for the time")  # raises if the table lacks it
         rows = rows.complete([design.time])
         _check_survival(rows, design.time, design)
     _check_range(rows, model)
@@ -35,14 +37,15 @@ def labelled_rows(table: Table, design: Design, model: str | None) -> Rows:
 
 
 def rows_without_model(table: Table, design: Design) -> Rows:
-    """Return all rows, for an analysis without a model."""
+    """Return all rows, for an analysis without a model. Its columns may still have roles: label, or time and event."""
     blank = blank_label(table)
     rows = Rows(table=table, label=blank, outcome=blank, numbers=np.arange(table.rows))
     roles = design.roles or {}
     columns = {role: column_of(table, key, f"for the {role}") for role, key in roles.items()}
     if "time" in roles:
         with_event = replace(rows, label=as_category(columns["event"]))
-        _check_survival(with_event.complete(roles.values()), roles["time"], design)
+        with_time_and_event = with_event.complete(roles.values())
+        _check_survival(with_time_and_event, roles["time"], design)
     return rows
 
 
@@ -69,7 +72,8 @@ def coded(column: Column, levels: tuple[str, ...], rows: Array) -> Array:
 
 def _check_survival(rows: Rows, time_key: str, design: Design) -> None:
     time = rows.table.columns[time_key]
-    rows.refuse(time, time.values[rows.numbers] < 0, f"is a negative time; {RECODE_REMEDY}")
+    is_negative = time.values[rows.numbers] < 0
+    rows.refuse(time, is_negative, f"is a negative time; {RECODE_REMEDY}")
     if design.positive is None:
         refuse_other_labels(rows, (NO, YES), "is neither yes nor no; list the events in data.parameters.positive")
 

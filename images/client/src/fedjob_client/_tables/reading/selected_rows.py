@@ -23,13 +23,13 @@ class Rows:
     table: Table
     label: Column
     outcome: Column
-    """The label after ``positive`` was applied."""
+    """The label as yes or no if ``data.parameters.positive`` is set; otherwise the label itself."""
     numbers: Array
     """The positions of these rows in the file, ascending and counted from 0."""
 
     @property
     def users(self) -> Array | None:
-        """The user of each of these rows, with ``data.parameters.user``."""
+        """The id in ``data.parameters.user`` of each of these rows, by which a simulation assigns it to a client."""
         return None if self.table.users is None else self.table.users[self.numbers]
 
     @property
@@ -47,7 +47,7 @@ class Rows:
         return replace(self, numbers=self.numbers[flags[self.numbers]])
 
     def complete(self, keys: Iterable[str]) -> "Rows":
-        """Return the rows without a missing value in some columns."""
+        """Return the rows that have a value in each of some columns, given by their normalised names."""
         is_incomplete = np.zeros(self.table.rows, dtype=bool)
         for key in keys:
             is_incomplete |= gaps(column_of(self.table, key, "that the model needs"))
@@ -61,4 +61,6 @@ class Rows:
         value = column.values[row]
         cell = column.spellings[value] if column.kind is Kind.CATEGORY else f"{value:g}"
         where = f"{self.table.source}: line {self.table.line_of(row)}, column {column.name!r}"
-        raise ColumnError(f"{where}: {cell[:40]!r} {problem}", f"a value in column {column.key!r} {problem}")
+        message_for_site = f"{where}: {cell[:40]!r} {problem}"
+        message_for_server = f"a value in column {column.key!r} {problem}"
+        raise ColumnError(message_for_site, message_for_server)

@@ -1,4 +1,7 @@
-"""Parse ``data.parameters`` of a table, and check them against the job's model before the file is opened."""
+"""Parse ``data.parameters`` of a table, and check them against the job's model before the file is opened.
+
+At a site, the parameters come partly from the job and partly from the site's policy. Its `Offer` says which.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -25,15 +28,17 @@ def check_for_model(settings: TableParameters, model: str | None) -> None:
         survival_model = model
         has_fitting_outcome = _has_only_time_and_event(settings)
     else:
-        survival_model = "cox"
+        survival_model = "cox"  # for the message
         has_fitting_outcome = not _has_time_or_event(settings)
     if not has_fitting_outcome:
         raise SettingsError(
             f"data.parameters: the model {survival_model}, and only that, needs time and event instead of label"
         )
-    if traits.outcome is Outcome.VALUES and (settings.positive or settings.classes):
+    names_classes = bool(settings.positive or settings.classes)
+    if traits.outcome is Outcome.VALUES and names_classes:
         raise SettingsError(f"data.parameters: positive and classes are for classes, not for {model}; use logistic")
-    if settings.class_weights and (model is None or traits.outcome is not Outcome.CLASSES):
+    is_built_in_classifier = model is not None and traits.outcome is Outcome.CLASSES
+    if settings.class_weights and not is_built_in_classifier:
         raise SettingsError("data.parameters.classWeights: is only for the built-in classifiers; remove it")
     if traits.takes_images:
         raise SettingsError(f"model {model}: needs images, not a table; use mlp, or the data set csv with image")

@@ -2,6 +2,9 @@
 
 `SiteTable` calls this after it has dropped the rows without a label. The seeds are fixed, so every client and the
 evaluator arrive at the same split without exchanging it.
+
+A row's *owner* is the client that gets it. A *user* is an id in ``data.parameters.user``, by which a simulation may
+choose owners. If the column ``split`` has both validation and test rows, the latter are *reserved* and stay unused.
 """
 
 from dataclasses import replace
@@ -52,12 +55,14 @@ def at_most(rows: RowsT, limit: int | None) -> RowsT:
 
 def partition_rows(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Parts, Parts]:
     """Assign each training row and each held-out row to a client."""
-    if not train.label.key and scheme.scheme not in WITHOUT_LABELS:
+    has_label = bool(train.label.key)
+    if not has_label and scheme.scheme not in WITHOUT_LABELS:
         raise SettingsError(f"data.partition: {scheme.scheme} needs a model's labels; use IID or QuantitySkew")
     levels = in_order({*train.outcome.levels, *test.outcome.levels})
     train_labels = coded(train.outcome, levels, train.numbers)
     test_labels = coded(test.outcome, levels, test.numbers)
     if train.patients is not None and test.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
+        # All rows of a patient go to the same client.
         train_owners, test_owners = group_owners((train.patients, train_labels), (test.patients, test_labels), scheme)
     else:
         train_owners = owners(train_labels, scheme, train.users)
@@ -74,14 +79,14 @@ def _draw_held_out(rows: Rows, share: float) -> Array:
     if not share:
         return is_held_out
     patients = table.patients if has_repeats(table.patients) else None
-    if rows.users is not None:
+    if rows.users is not None:  # hold out that share of each user's rows
         is_held_out[rows.numbers] = held_out_of_each(rows.users, share, patients_of(patients, rows.numbers))
         if patients is None:
             return is_held_out
-        return np.isin(patients, patients[is_held_out])
+        return np.isin(patients, patients[is_held_out])  # with all further rows of these patients
     if patients is not None:
         return held_out_patients(patients, share, table.source)
-    count = int(table.rows * share + 1e-9)
+    count = int(table.rows * share + 1e-9)  # 100 * 0.29 is slightly below 29
     shuffled = random_generator(SPLIT_SEED).permutation(table.rows)
     is_held_out[shuffled[:count]] = True
     return is_held_out

@@ -2,7 +2,8 @@
 
 `SiteTable` calls this once for each file. The result is the table and its `Design`: the label, the kind of outcome,
 and the other settings in which all sites must agree. A `Wanted` tells the reader of files which columns to read, and
-in which kind. A member's `Offer` narrows that to the columns that its policy lets a job see.
+in which kind. At a site, an `Offer` narrows that to the columns that the site's policy lets a job see. A *key* is the
+normalised name of a column or of a value.
 """
 
 from dataclasses import dataclass, replace
@@ -41,7 +42,7 @@ class TableReader:
         table, label = self._read_with_label()
         listed_keys = column_keys([*settings.categorical, *settings.numeric]) - column_keys(settings.ignore)
         for key in sorted(listed_keys):
-            column_of(table, key, "that categorical or numeric lists")
+            column_of(table, key, "that categorical or numeric lists")  # raises if the table lacks it
         if self.outcome is None:
             table, label = self._choose_outcome(table, label)
 
@@ -73,7 +74,7 @@ class TableReader:
         """
         if self._has_classes or label.kind is Kind.CATEGORY:
             self.outcome = Outcome.CLASSES
-        elif label.key in column_keys(self.settings.numeric) or (label.values % 1 > 0).any():
+        elif label.key in column_keys(self.settings.numeric) or _has_fractions(label):
             self.outcome = Outcome.VALUES
         else:
             self.outcome = Outcome.CLASSES
@@ -89,15 +90,15 @@ class TableReader:
                 return table, blank_label(table)
             key = table.keys[-1]
         elif isinstance(stated, int) and name_key(stated) not in table.keys and 0 <= stated < len(table.keys):
-            key = table.keys[stated]
+            key = table.keys[stated]  # no column has this number as its name, so it is a position
         else:
             return table, column_of(table, name_key(stated), f"for the {role}")
 
         table = self._read_columns(key)  # only its name lets the reader give the label the right kind
-        if key not in table.columns:  # the server must not learn its name
+        if key not in table.columns:  # the column is ignored or withheld, so the server must not learn its name
             problem = f"has no column {key!r} for the {role}; remove it from data.parameters.ignore, or name another"
-            public = f"its table has no usable column at the position of the {role}; name another"
-            raise ColumnError(f"{table.source}: {problem}", public)
+            message_for_server = f"its table has no usable column at the position of the {role}; name another"
+            raise ColumnError(f"{table.source}: {problem}", message_for_server)
         note = f"the label is column {key!r} (data.parameters.label)"
         return replace(table, notes=(*table.notes, note)), table.columns[key]
 
@@ -106,7 +107,8 @@ class TableReader:
         outcome_keys = column_keys([label, settings.time])
         if column_keys([settings.user]) & outcome_keys:
             raise SettingsError("data.parameters.user: its column is also the outcome; name another as the label")
-        if self.offer is None and column_keys([settings.group, settings.split]) & outcome_keys:
+        has_policy = self.offer is not None
+        if not has_policy and column_keys([settings.group, settings.split]) & outcome_keys:
             raise SettingsError("data.parameters: the column of group or split is also the outcome; name another label")
 
         categorical = self.kinds.categorical | column_keys(settings.categorical)
@@ -116,8 +118,10 @@ class TableReader:
         if self.outcome is Outcome.VALUES:
             numeric |= column_keys([label])
         outcome_names = [name for name in (self._stated_label, settings.time) if isinstance(name, str)]
+        # These names help to find the header. A number is a column's position.
+        header_keys = column_keys(name for name in outcome_names if not name.isdecimal())
         wanted = Wanted(
-            expected=column_keys(name for name in outcome_names if not name.isdecimal()),
+            expected=header_keys,
             ignored=column_keys(settings.ignore),
             categorical=categorical,
             numeric=numeric,
@@ -148,7 +152,8 @@ def read_test_table(path: Path, main_table: Table, settings: TableParameters, of
     keys = numeric | categorical | keys_of(Kind.EMPTY)
     expected = keys if main_table.has_header else frozenset()
     wanted = Wanted(expected=expected, only=keys, numeric=numeric, categorical=categorical)
-    if offer is not None:  # the main file has settled which columns identify rows
+    if offer is not None:
+        # These columns have passed the check for identifiers in the main file, so ``released=None`` turns it off.
         wanted = replace(offer.limited(wanted), released=None)
     return _read_with_users(path, settings, wanted.with_roles(settings.group))
 
@@ -156,7 +161,9 @@ def read_test_table(path: Path, main_table: Table, settings: TableParameters, of
 def unmatched_keys(settings: TableParameters, table: Table, offer: Offer | None) -> list[str]:
     """Return the keys in ``ignore`` that the file lacks, as far as the job may know."""
     known = set(table.keys)
-    if offer and offer.strict:  # a job must not find the withheld columns by guessing
+    if offer and offer.strict:
+        # A job must not find a withheld column by guessing its name. So such a column counts as absent if the job
+        # lists it, and as present if only the policy does.
         known = set(filter(offer.strict.shows, known))
         known |= offer.strict.withheld - offer.strict.ignored_by_job
     return sorted(column_keys(settings.ignore) - known)
@@ -193,10 +200,14 @@ def design_of(settings: TableParameters, label: Column, *, has_classes: bool) ->
     )
 
 
+def _has_fractions(column: Column) -> bool:
+    return bool((column.values % 1 > 0).any())
+
+
 def _read_with_users(path: Path, settings: TableParameters, wanted: Wanted) -> Table:
     """Read a file, which has to have the column of ``user`` if that is set."""
     key = None if settings.user is None else name_key(settings.user)
     table = read_table(path, settings, wanted.with_user(key))
     if key is not None and table.users is None:
-        column_of(table, key, "for the user")
+        column_of(table, key, "for the user")  # raises the error for an absent column
     return table

@@ -2,7 +2,7 @@
 
 A *small group* has fewer than ``min_cell`` patients, and a sum or a gradient over it would show their rows. One column
 can form such a group, and so can several together: if ``dose`` equals ``planned_dose`` in all but one row, their
-difference picks that row. The client runs these checks before it answers a job.
+difference picks that row. A client whose policy has ``strict: true`` runs these checks before it answers a job.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -23,10 +23,10 @@ _BLOCK_ROWS: Final = 16_384
 
 
 def check_examples(split: Split, min_cell: int, *, has_classes: bool) -> None:
-    """Raise `RefusedError` if few examples have some class, or stand out in an input that is no pixel."""
+    """Raise `RefusedError` if few examples have some class, or stand out in some input. Pixels are not checked."""
     has_columns = split.image is None and split.x.ndim == 2
     inputs = split.x if has_columns else np.zeros((len(split), 0))
-    outcome = split.y if has_classes else split.y.astype(float)
+    outcome = split.y if has_classes else split.y.astype(float)  # integers would be checked as classes
     if min_cell > 1 and _has_small_group(split, (outcome, *inputs.T), min_cell):
         unit = "examples" if split.patients is None else "patients"
         problem = f"fewer than {min_cell} {unit} have some class, or some value of an input"
@@ -43,13 +43,18 @@ def check_combinations(inputs_of: Callable[[slice], Array], y: Array, min_cell: 
             intercept = np.ones(len(y[rows]))
             yield np.column_stack([intercept, inputs_of(rows), y[rows]])
 
-    # A wide table always has such a sum, but one has to know its rows to find it.
-    width = inputs_of(slice(1)).shape[1]
+    # With about as many columns as rows, such a sum always exists, but only someone who knows the rows can find it.
+    # So the check needs about twice as many patients as columns. Failing that it counts rows, and failing that it ends.
+    first_row = inputs_of(slice(1))
+    width = first_row.shape[1]
     is_wide_for_patients = width >= (patient_total(len(y), patients) - min_cell) / 2
     if is_wide_for_patients:
         patients = None
     is_narrow = width < min((len(y) - min_cell) / 2, MAX_PARAMETERS)
-    if min_cell > 1 and is_narrow and concealment(blocks, min_cell, patients) < EXACT:
+    if min_cell <= 1 or not is_narrow:
+        return
+    can_isolate_few = concealment(blocks, min_cell, patients) < EXACT
+    if can_isolate_few:
         problem = f"together, the columns single out fewer than {min_cell} {counted_unit(patients)}"
         raise RefusedError(
             f"statistics.allowSmallGroups: {problem}; remove one that nearly follows from others, {_EXCEPTION}"

@@ -1,11 +1,13 @@
 """Remember which rows a strict site's jobs have used, and refuse a job that differs by only a few patients.
 
 If one job sums over 200 patients and the next over 199 of them, a subtraction gives the last patient's row. So before
-a member sends anything, it compares the job's sets of rows with all earlier ones, and stores them.
+the site's client sends anything, it compares the job's sets of rows with all earlier ones, and stores them.
 
 The history is an SQLite file in the site's state folder; SQLite provides the lock and the commit. It holds no cell of
 the data. A row is a *token*, a hash of some of its columns under the site's secret key. The table ``files`` has the
-tokens of each version of a file, and ``jobs`` has one bit for each token and set.
+tokens of each version of a file. ``jobs`` has the ``kinds`` of a job's sets, and as ``members`` one bit for each token
+and set; in memory, that is a `Usage`. A job has several entries, with tokens from different lists of columns, so that
+its rows are still recognised after a new export has changed one column.
 """
 
 import hashlib
@@ -62,12 +64,13 @@ class RowHistory:
     folder: Path
     job: str
     terms: StrictTerms
+    """The policy's name for the file, and the columns that it offers."""
     limits: Disclosure
     is_trial: bool = False
     """True to compare only, and store nothing."""
 
     def use(self, file: WholeFile, sets: Sequence[RowSet]) -> None:
-        """Store some sets durably. Raise `RefusedError` if one is similar to an earlier one, or storing fails."""
+        """Store a job's sets durably. Raise `RefusedError` if one is similar to an earlier one, or storing fails."""
         if self.is_trial and not (self.folder / FILE).exists():
             return
         with self._transaction() as database:
@@ -94,9 +97,10 @@ class RowHistory:
                 if _digest(data_name, columns_json, tokens, kinds, members) != digest:
                     raise sqlite3.DatabaseError("an entry is damaged")
                 keys = json.loads(columns_json)
-                if PATIENT in keys and file.patients is None:  # that job also has an entry by row
+                is_by_patient = PATIENT in keys
+                if is_by_patient and file.patients is None:  # that job's entry without patients is compared instead
                     continue
-                old = _decoded(tokens, kinds, members, has_patients=PATIENT in keys)
+                old = _decoded(tokens, kinds, members, has_patients=is_by_patient)
                 new = usage_by(columns_json)
                 is_same_data = data_name == self.terms.data or has_similar_columns(file, keys)
                 if are_similar(old, new, min_cell, is_same_data=is_same_data, with_groups=with_groups):
@@ -131,7 +135,7 @@ class RowHistory:
             with closing(sqlite3.connect(path, timeout=LOCK_SECONDS, isolation_level=None)) as database:
                 database.execute("PRAGMA synchronous = EXTRA")
                 database.execute("BEGIN IMMEDIATE")
-                _open(database)
+                _create_or_check_tables(database)
                 yield database
                 database.execute("ROLLBACK" if self.is_trial else "COMMIT")
         except (OSError, sqlite3.Error) as error:
@@ -142,15 +146,16 @@ class RowHistory:
             ) from error
 
 
-def _open(database: sqlite3.Connection) -> None:
-    ((number,),) = database.execute("PRAGMA user_version")
-    if number == 0:
+def _create_or_check_tables(database: sqlite3.Connection) -> None:
+    ((version,),) = database.execute("PRAGMA user_version")
+    is_new = version == 0
+    if is_new:
         for table in _TABLES:
             database.execute(f"CREATE TABLE {table}")
         database.execute("INSERT INTO secret VALUES (?)", (secrets.token_bytes(32),))
         database.execute(f"PRAGMA user_version = {FORMAT}")
-    elif number != FORMAT:
-        raise RefusedError(f"strict: {FILE} in the site's state folder has the format {number}; upgrade the client")
+    elif version != FORMAT:
+        raise RefusedError(f"strict: {FILE} in the site's state folder has the format {version}; upgrade the client")
 
 
 def _digest(*parts: str | bytes) -> str:

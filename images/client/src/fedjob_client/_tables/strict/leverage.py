@@ -42,9 +42,11 @@ def concealment(blocks: Callable[[], Iterable[Array]], min_cell: int, patients: 
     whitening = _whitening(blocks)
     rows = _outlying_rows(blocks, whitening)
     residuals = np.eye(len(rows)) - rows @ rows.T  # its diagonal is 1 minus each leverage
-    # The leverages of an isolated group add up to at least 1.
-    suspects = np.flatnonzero(residuals.diagonal() <= 1 - 1 / min_cell).tolist() or [0]
-    of_rows = min(_after_deletions(residuals, row, min_cell - 2) for row in suspects)
+    # The leverages of an isolated group add up to at least 1, so one of its rows has more than 1 / min_cell.
+    suspects = np.flatnonzero(residuals.diagonal() <= 1 - 1 / min_cell).tolist()
+    if not suspects:
+        suspects = [0]  # the row with the highest leverage
+    of_rows = min(_after_deletions(residuals, row, deletions=min_cell - 2) for row in suspects)
     if patients is None:
         return of_rows
     patient_rows, owners = _outlying_patients(blocks, whitening, patients)
@@ -99,7 +101,7 @@ def _after_deletions(residuals: Array, row: int, deletions: int) -> float:
 
 
 def _outlying_patients(blocks: Callable[[], Iterable[Array]], whitening: Array, patients: Array) -> tuple[Array, Array]:
-    """Return the rows of Q that belong to the patients with the highest leverage, and each row's patient from 0."""
+    """Return the rows of Q of the patients with the highest leverage, and each row's *owner*: its patient, from 0."""
     _, owners = np.unique(patients, return_inverse=True)
     row_leverages = np.concatenate([np.square(block @ whitening).sum(axis=1) for block in blocks()])
     patient_leverages = np.bincount(owners, weights=row_leverages)
@@ -115,10 +117,10 @@ def _outlying_patients(blocks: Callable[[], Iterable[Array]], whitening: Array, 
 
 
 def _of_patients(rows: Array, owners: Array, min_cell: int) -> float:
-    """Return the smallest share of a weighted sum's squares that was found outside ``cell - 1`` patients."""
-    leverages = np.bincount(owners, np.square(rows).sum(axis=1))
-    starts = np.flatnonzero(leverages >= 1 / min_cell).tolist()
-    return min((_outside_group(rows, owners, start, min_cell - 1) for start in starts), default=1.0)
+    """Return the smallest share of a weighted sum's squares that was found outside ``min_cell - 1`` patients."""
+    leverages = np.bincount(owners, weights=np.square(rows).sum(axis=1))
+    suspects = np.flatnonzero(leverages >= 1 / min_cell).tolist()
+    return min((_outside_group(rows, owners, first=suspect, size=min_cell - 1) for suspect in suspects), default=1.0)
 
 
 def _outside_group(rows: Array, owners: Array, first: int, size: int) -> float:
@@ -131,9 +133,11 @@ def _outside_group(rows: Array, owners: Array, first: int, size: int) -> float:
     while True:
         _, singular_values, directions = np.linalg.svd(rows[np.isin(owners, group)], full_matrices=False)
         shares_outside = 1 - singular_values**2
-        if shares_outside[0] < EXACT or len(group) >= size:
-            return float(shares_outside[0])
+        smallest_share = shares_outside[0]  # singular values descend
+        if smallest_share < EXACT or len(group) >= size:
+            return float(smallest_share)
         squares = np.square(rows @ directions.T)  # (rows, weighted sums)
-        gains = np.bincount(owners, weights=squares @ np.square(singular_values / shares_outside))
+        importance = np.square(singular_values / shares_outside)  # highest for the sums that nearly isolate the group
+        gains = np.bincount(owners, weights=squares @ importance)
         gains[group] = -1
         group.append(int(gains.argmax()))

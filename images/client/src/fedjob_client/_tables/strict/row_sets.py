@@ -2,7 +2,7 @@
 
 A strict site refuses a job if one of its sets differs from an earlier job's by a few patients, since a subtraction
 would show these. Equal sets are harmless. The file may have been sorted or exported anew in between, so a row is
-identified by a *token*, a keyed hash of its content. This module does no I/O; the history of rows calls it.
+identified by a *token*, a keyed hash of its content. This module does no I/O.
 """
 
 import hashlib
@@ -18,12 +18,17 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import has_repeats
 
 ANALYSED: Final = "analysed"
+"""The kind of a set that has all rows of an analysis."""
 GROUP: Final = "group"
+"""The kind of a part of those rows, such as the smokers."""
 PATIENT: Final = "\tpatient"
-"""Stands for the patient in a list of columns. No key of a column has a tab."""
+"""Stands for the patient in a list of columns. No column's key, which is its normalised name, has a tab."""
 TELLING_SHARE: Final = 0.9
 """The share of distinct rows that some columns need, so that rows can be recognised by them alone."""
-_HALF: Final = np.uint64(32)
+_HALF_BITS: Final = np.uint64(32)
+"""The bits in half a token."""
+_FIRST_SETS: Final = (0, 0)
+"""The positions of the analysed rows among the sets of the old and of the new job."""
 _MULTIPLIER: Final = np.uint64(0x9E3779B97F4A7C15)
 
 
@@ -52,7 +57,7 @@ class Usage:
         """Return the distinct patients of some rows, in ascending order; without patients, their tokens."""
         if not self.has_patients:
             return np.asarray(self.tokens[rows])
-        owners = self.tokens[rows] >> _HALF
+        owners = self.tokens[rows] >> _HALF_BITS
         is_first = np.ones(len(owners), dtype=bool)
         is_first[1:] = owners[1:] != owners[:-1]
         return np.asarray(owners[is_first])
@@ -63,12 +68,14 @@ def recognising_columns(file: WholeFile, terms: StrictTerms) -> list[list[str]]:
 
     A new export may change a column in every row, or number the patients anew, so no single list is enough.
     """
-    telling = file.telling_columns(terms)
-    names = dict(zip(file.keys_in_file, file.keys, strict=True))
-    summed = [key for key in telling if names.get(key) in file.summed]
+    telling = file.telling_columns(terms)  # the offered columns that are not constant
+    key_in_job = dict(zip(file.keys_in_file, file.keys, strict=True))
+    summed = [key for key in telling if key_in_job.get(key) in file.summed]
     lists = [telling]
-    if summed != telling and len(np.unique(_mixed(file, summed))) >= TELLING_SHARE * file.rows:
-        lists.append(summed)
+    if summed != telling:
+        distinct_rows = len(np.unique(_mixed(file, summed)))
+        if distinct_rows >= TELLING_SHARE * file.rows:
+            lists.append(summed)
     if has_repeats(file.patients):
         lists += [[PATIENT, *columns] for columns in lists]
     if file.patients is not None:
@@ -84,12 +91,12 @@ def has_similar_columns(file: WholeFile, columns: Sequence[str]) -> bool:
 
 
 def row_digests(file: WholeFile, columns: Sequence[str], key: bytes) -> Array:
-    """Return a keyed hash of each row. If the file lacks one of the columns, it matches no hash that had it."""
+    """Hash each row under the site's secret ``key``. An absent column counts as a value that no cell has."""
     if PATIENT not in columns or file.patients is None:
         return _keyed(_mixed(file, columns), key)
-    owners = _keyed(file.patients, key) << _HALF
-    # One spare bit keeps the consecutive tokens of equal rows within their patient's range.
-    contents = _keyed(_mixed(file, columns) ^ file.patients, key) >> (_HALF + np.uint64(1))
+    owners = _keyed(file.patients, key) << _HALF_BITS
+    # Equal rows later get this hash plus 0, 1, 2, ... One spare bit prevents a carry into the patient's half.
+    contents = _keyed(_mixed(file, columns) ^ file.patients, key) >> (_HALF_BITS + np.uint64(1))
     return np.asarray(owners | contents)
 
 
@@ -141,12 +148,14 @@ def are_similar(old: Usage, new: Usage, min_cell: int, *, is_same_data: bool, wi
     """
     distances = _JobPair(old, new, min_cell, is_same_data=is_same_data).distances(with_groups=with_groups)
     repeated_sets = {old_set for (old_set, _), distance in distances.items() if distance == 0}
-    has_same_rows = distances.get((0, 0)) == 0
+    has_same_rows = distances.get(_FIRST_SETS) == 0
     for (old_set, new_set), distance in distances.items():
-        # If the new job has the old set too, both are sets of one job, and a matter for the rule on small groups.
-        if old_set in repeated_sets and (old_set, new_set) != (0, 0):
+        # If the new job has the old set too, the old job adds nothing to this pair. Two sets of one job are checked
+        # elsewhere, by the rule on small groups.
+        if old_set in repeated_sets and (old_set, new_set) != _FIRST_SETS:
             continue
-        # Whenever two jobs differ by a dozen rows, some of their groups differ by a few.
+        # Whenever two jobs differ by a dozen rows, some of their groups differ by a few. Refusing that would refuse
+        # nearly every updated file, so groups are compared only between jobs with the same rows.
         are_groups = old.kinds[old_set] == new.kinds[new_set] == GROUP
         if are_groups and not has_same_rows:
             continue
@@ -171,7 +180,8 @@ class _JobPair:
         shared_tokens, self._shared_in_old, self._shared_in_new = np.intersect1d(
             old.tokens, new.tokens, assume_unique=True, return_indices=True
         )
-        self._is_same_data = is_same_data or 2 * len(shared_tokens) > len(old.tokens)
+        has_most_old_rows = 2 * len(shared_tokens) > len(old.tokens)
+        self._is_same_data = is_same_data or has_most_old_rows
 
     def distances(self, *, with_groups: bool) -> dict[tuple[int, int], int]:
         """Return the distance of each pair of comparable sets that have about the same size."""
@@ -199,7 +209,9 @@ class _JobPair:
             return moved + max(removed, added)
         # Rows that are not recognised may be the same patients, with changes in columns that neither job sums.
         certainly_different = moved + abs(removed - added)
-        return certainly_different or removed
+        if certainly_different:
+            return certainly_different
+        return removed  # as many were added, so these patients may have had a cell corrected
 
     def _changed_patients(self, old_flags: Array, new_flags: Array) -> tuple[int, int, int]:
         """Count the patients by whom two sets differ.

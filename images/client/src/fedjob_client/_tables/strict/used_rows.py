@@ -20,7 +20,7 @@ from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._tables.summary import Outcome
 
 MAX_GROUPS: Final = 100
-"""The most groups that the history keeps of one job, and also the most columns with missing values."""
+"""The most groups that a site stores of one job, and also the most columns with missing values."""
 
 
 def used_rows(site: SiteTable, columns: Sequence[Column], min_cell: int) -> list[RowSet]:
@@ -28,7 +28,7 @@ def used_rows(site: SiteTable, columns: Sequence[Column], min_cell: int) -> list
     train, test = site.used(column.key for column in columns)
     sets = [RowSet(ANALYSED, train.numbers)]
     evaluates_same_file = site.design.outcome is not Outcome.NONE and site.settings.test_path is None
-    if evaluates_same_file and test.patient_count >= min_cell:
+    if evaluates_same_file and test.patient_count >= min_cell:  # metrics of fewer patients do not leave the site
         sets.append(RowSet(ANALYSED, np.union1d(train.numbers, test.numbers)))
         sets.append(RowSet(GROUP, test.numbers))
     sets += islice(_groups(site, train, columns, min_cell), MAX_GROUPS)
@@ -37,19 +37,20 @@ def used_rows(site: SiteTable, columns: Sequence[Column], min_cell: int) -> list
 
 
 def summed_columns(site: SiteTable, columns: Sequence[Column]) -> frozenset[str]:
-    """Return the keys of a job's inputs and outcome."""
+    """Return the normalised names of a job's inputs and outcome."""
     outcome_keys = filter(None, (site.design.label, site.design.time))
     return frozenset(column.key for column in columns).union(outcome_keys)
 
 
 def _groups(site: SiteTable, train: Rows, columns: Sequence[Column], min_cell: int) -> Iterator[RowSet]:
-    for is_member in site.data_use.summed_groups(train, columns):
-        if not is_member.all() and count_patients(is_member, train.patients) >= min_cell:
-            yield RowSet(GROUP, train.numbers[is_member])
+    """Yield the groups that are neither all rows nor below the site's limit, which another rule covers."""
+    for is_in_group in site.data_use.summed_groups(train, columns):
+        if not is_in_group.all() and count_patients(is_in_group, train.patients) >= min_cell:
+            yield RowSet(GROUP, train.numbers[is_in_group])
 
 
 def _rows_with_values(train: Rows, columns: Sequence[Column]) -> Iterator[RowSet]:
     for column in columns:
         is_missing = gaps(column)
         if is_missing.any():
-            yield RowSet(f"values of {column.key}", train.where(~is_missing).numbers)
+            yield RowSet(kind=f"values of {column.key}", rows=train.where(~is_missing).numbers)

@@ -1,8 +1,11 @@
 """Read a strict site's file as its policy alone describes it, whatever a job reads of it.
 
-A member does this once for each job, for two purposes. It checks that the columns which the policy names still exist,
-so that a renamed column does not escape ``ignore``. And it gives each cell a code, by which the site's history
-recognises the rows of earlier jobs. The codes stay at the site.
+The site's client does this once for each job, for two purposes. It checks that the columns which the policy names still
+exist, so that a renamed column does not escape ``ignore``. And it gives each cell a code, by which the site recognises
+the rows of earlier jobs. The codes stay at the site.
+
+A *key* is a column's normalised name. The policy's *terms* say which columns are *offered* to jobs, and which are
+*withheld* by its ``ignore``. A *grid* has a file's cells before they are parsed.
 """
 
 from collections.abc import Iterable, Mapping
@@ -42,11 +45,15 @@ class WholeFile:
     """The keys of the columns that the present job sums."""
 
     def telling_columns(self, terms: StrictTerms) -> list[str]:
-        """Return the columns that tell rows apart. A constant one may be the date of the export."""
+        """Return the columns that jobs may see and that vary. A constant one, such as an export's date, is no help."""
         telling = []
         for key, codes in self.cells.items():
             is_renamed = key not in self.keys
-            if (terms.shows(key) or is_renamed) and (codes != codes[:1]).any():
+            is_visible = terms.shows(key) or is_renamed
+            if not is_visible:
+                continue
+            varies = (codes != codes[:1]).any()
+            if varies:
                 telling.append(key)
         return sorted(telling)
 
@@ -55,7 +62,7 @@ class WholeFile:
         rule = "ignore"
         lacking = terms.withheld - {*self.keys, *self.keys_in_file}
         if terms.offered:
-            if lacking:  # it may be a misspelling of an offered name, or a name that jobs must not learn
+            if lacking:  # this message omits the name, since jobs may learn only those that are offered
                 problem = f"the site's ignore names a column that the file of {terms.data} lacks"
                 raise RefusedError(f"strict: {problem}; correct or remove it in the site's policy")
             rule = "offer"
@@ -66,7 +73,9 @@ class WholeFile:
 
     def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
         """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
-        if lacking := sorted({*keys} - {*filter(terms.shows, self.keys)}):
+        visible_keys = set(filter(terms.shows, self.keys))
+        lacking = sorted(set(keys) - visible_keys)
+        if lacking:
             problem = f"its table has no column {lacking[0]!r} that categorical or numeric lists"
             raise ColumnError(f"{problem}; correct the name, or ask the site to offer it")
 
@@ -78,23 +87,23 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
     from fedjob_client._datasets.reading.roles import patient_keys, place_of  # noqa: PLC0415
 
-    names = frozenset(key for key in offer.columns if not key.isdecimal())
-    # A column that cannot be read is an error only if it is asked for.
-    wanted = Wanted(expected=names, only=frozenset(), allows_short_rows=data.name != TABLE)
+    header_names = frozenset(key for key in offer.columns if not key.isdecimal())  # a number is a column's position
+    # Ask for no column yet, so that one which cannot be read is no error.
+    wanted = Wanted(expected=header_names, only=frozenset(), allows_short_rows=data.name != TABLE)
     if offer.strict:
         wanted = offer.strict.limited(wanted)
     wanted = wanted.with_roles(group)
     patients = None
-    with naming(str(data.path)):
-        grid = read_grid(path_of(data), form, wanted, [])
-        renamed = recoded(grid, form, wanted, [])
+    with naming(str(data.path)):  # puts the path before the message of an error
+        grid = read_grid(path_of(data), form, wanted, notes=[])
+        renamed = recoded(grid, form, wanted, notes=[])
         if wanted.group is not None:
             group_position = place_of(renamed, wanted.group, "group", is_secret=True)
-            patients = patient_keys(renamed, group_position, form, [])
+            patients = patient_keys(renamed, group_position, form, notes=[])
     keys_in_file = tuple(name_key(grid.name(position)) for position in range(len(grid.columns)))
     keys = tuple(name_key(renamed.name(position)) for position in range(len(renamed.columns)))
 
-    columns = Columns(grid, form, [])  # without recode, so that a new rule changes no row
+    columns = Columns(grid, form, notes=[])  # without recode, so that a new rule there changes no code
     cells = {}
     for position, key in enumerate(keys_in_file):
         with suppress(DataError):  # a job that reads this column reports it
@@ -125,6 +134,9 @@ def _codes(column: Column) -> Array:
 
 
 def _number_codes(values: Array) -> Array:
-    """Keep seven digits, as every format does. Adding zero removes the sign of -0."""
+    """Return the bits of each number as a float32, whose seven digits survive every file format.
+
+    NaN has many bit patterns, so it becomes infinity. Adding zero turns -0 into 0.
+    """
     with np.errstate(over="ignore"):
         return np.where(np.isnan(values), np.inf, values + 0.0).astype(np.float32).view(np.uint32)

@@ -49,7 +49,7 @@ class Delivery(ABC):
 
     async def direct(self, task: StepTask, *, is_same_attempt: bool) -> None:
         """Begin to deliver for a request, with the answers and failures that still count."""
-        # By seed, so that no client is always the last: it would lose every race of overSelect.
+        # The seeds shuffle the order. With overSelect only the first answers count, so none may always be the last.
         clients = sorted(task.clients, key=lambda client: task.seeds.get(client, 0))
         await self._reuse(task, clients)
         earlier = self.failures
@@ -58,6 +58,7 @@ class Delivery(ABC):
         self.unreported = {}
         self.unsettled = dict.fromkeys(task.clients)
         for client, failure in earlier.items():
+            # A failure stands if computing again is pointless, as after an update that is not finite.
             if client in self.missing and failure_stands(failure.reason, is_same_attempt=is_same_attempt):
                 self.fail(client, failure)
 
@@ -72,14 +73,17 @@ class Delivery(ABC):
         self.unsettled.pop(client, None)
         self.unreported.pop(client, None)
 
-    def drop_delivered(self) -> None:  # noqa: B027 - most keep little
+    def drop_delivered(self) -> None:  # noqa: B027 - optional, since most deliveries keep little
         """Free large answers that are kept for another attempt, which would then compute them again."""
 
-    def add_stack(self, results: Mapping[int, Any]) -> None:  # noqa: B027 - only sums gain from it
-        """Take those of a group's answers that need no `add` of their own. An error leaves all of them missing."""
+    def add_stack(self, results: Mapping[int, Any]) -> None:  # noqa: B027 - optional, since only sums gain from it
+        """Take several answers at once, if that is faster. The others stay missing, and after an error all do."""
 
     def terms(self) -> str | None:
-        """Return the digest of the settings that a secure sum signs. Call it right after an answer, in its thread."""
+        """Return the digest of the site's trainer and data settings for a secure sum; ``None`` without one.
+
+        Call it in the trainer's thread right after an answer, before another task can change these settings.
+        """
         return None
 
     def response(self) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol.aggregator_api import SumRule
 
 SINGLES_BYTES: Final = 128 << 20
-"""Memory for single updates that wait, and as much for those that are delivered."""
+"""The budget for single updates that wait. Those that are delivered have a second one of the same size."""
 
 
 class Outbox:
@@ -47,7 +47,10 @@ class Outbox:
         return not (self.missing or self.singles or self.open or self.sealed)
 
     def direct(self, clients: Collection[int], rule: SumRule | None) -> None:
-        """Begin a delivery for some clients, in this order, with the results that are there, except failures."""
+        """Begin a delivery for some clients, in this order. Keep the updates that still serve, and forget failures.
+
+        ``rule`` says how the aggregator weights and rounds updates. Without it, all go as singles.
+        """
         sums = (self._delivered_sum, self.sealed, self.open)
         wanted = set(clients)
         self._rule = rule
@@ -55,7 +58,10 @@ class Outbox:
         self.sealed = None
         self.open = None
         for kept in sums:
-            if kept is not None and kept.rule == rule and kept.entries.keys() <= wanted:
+            if kept is None or kept.rule != rule:
+                continue
+            has_only_wanted_clients = kept.entries.keys() <= wanted
+            if has_only_wanted_clients:
                 self.sealed = kept.merge(self.sealed)
 
         results = {**self._delivered, **self.singles}
@@ -90,13 +96,14 @@ class Outbox:
         del self.missing[client]
 
     def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> None:
-        """Take those updates of a group that the sum can add at once. The others stay missing."""
+        """Take those updates that the sum can add as one matrix. The others stay missing."""
         needed = {client: update for client, update in updates.items() if client in self.missing}
         if self._rule is None or not needed:
             return
         first = next(iter(needed.values()))
         target = self.open or PartialSum(schema_of(first), self._rule)
-        for client in target.add_stack(needed):
+        added_clients = target.add_stack(needed)
+        for client in added_clients:
             self.open = target
             del self.missing[client]
 
@@ -108,7 +115,10 @@ class Outbox:
         return self.sealed
 
     def sum_answered(self, settled: Collection[int]) -> None:
-        """Record the receipt of the sealed sum. Another process of this host may have settled some of its clients."""
+        """Record the aggregator's receipt of the sealed sum, which lists the clients whose results it has.
+
+        If an earlier process of this host has delivered some of them, the sum does not count, and the rest train again.
+        """
         assert self.sealed is not None
         sent = self.sealed
         self.sealed = None
@@ -127,7 +137,7 @@ class Outbox:
         self.sealed = None
 
     def single_answered(self, client: int) -> None:
-        """Record that the aggregator has settled a client by its own request."""
+        """Record that the aggregator has answered a single, and keep its update if there is room."""
         result = self.singles.pop(client)
         if not isinstance(result, EncodedUpdate):
             return

@@ -29,26 +29,28 @@ class PartialSum:
         self.accumulator = Accumulator(tensors)
 
     def add(self, client: int, update: EncodedUpdate) -> bool:
-        """Add an update. Return ``False`` if it exceeds the sums, so that the aggregator has to judge it alone."""
+        """Add an update. Return ``False`` if it could overflow the sums; it then has to be uploaded alone."""
         if not self._fits(update.examples, largest_of(update)):
             return False
-        factor, norm = clipping_of(update, self.rule)
-        fold_update(self.accumulator, update, self.rule, factor)
-        self.entries[client] = _entry(client, update, norm)
+        clip_factor, clipped_norm = clipping_of(update, self.rule)
+        fold_update(self.accumulator, update, self.rule, clip_factor)
+        self.entries[client] = _entry(client, update, clipped_norm)
         return True
 
     def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> list[int]:
         """Do as `add` for small updates at once, and return the clients that it has added. An error adds none."""
         rows = stacked(list(updates.values()))  # shape (clients, values)
-        if rows is None:
+        if rows is None:  # they are too large, or have different tensors
             return []
         largest = np.maximum(rows.max(axis=1), -rows.min(axis=1)).tolist()
         fits = [self._fits(update.examples, value) for update, value in zip(updates.values(), largest, strict=True)]
         clients = list(compress(updates, fits))
         if not all(fits):  # selecting copies the rows
             rows = rows[fits]
-        norms = zip(clients, clip_rows(rows, self.rule), strict=True)
-        entries = self.entries | {client: _entry(client, updates[client], norm) for client, norm in norms}
+        clipped_norms = clip_rows(rows, self.rule)  # it scales the rows in place
+        entries = dict(self.entries)
+        for client, norm in zip(clients, clipped_norms, strict=True):
+            entries[client] = _entry(client, updates[client], norm)
         weights = [self.rule.weight(updates[client].examples) for client in clients]
         self.accumulator.add(0, sum_of_rows(rows, weights, self.rule))
         self.entries = entries
@@ -68,18 +70,19 @@ class PartialSum:
         return self
 
     def encoded(self) -> EncodedUpdate:
-        """Return the body of its upload, which refers to the sums."""
+        """Return the body of the upload. It shares the memory of the sums, which must not change meanwhile."""
         sums = self.accumulator.sums.astype(SUM_TYPE, copy=False).view(np.uint8).data
         tail = SumEntries(entries=tuple(self.entries.values())).model_dump_json(by_alias=True).encode()
         return encoded_bytes(sums, memoryview(tail))
 
 
 def _entry(client: int, update: EncodedUpdate, norm: float | None) -> SumEntry:
+    shortened_report = training_header(update.report)  # as it would fit into the header of a single upload
     return SumEntry(
         client=client,
         examples=update.examples,
         bytes=update.size,
         digest=update.digest,
-        training=TrainingReport.model_validate_json(training_header(update.report)),
+        training=TrainingReport.model_validate_json(shortened_report),
         clipped_norm=norm,
     )

@@ -2,6 +2,9 @@
 
 A *statistic* is a question between rounds, such as the survey of tables or an evaluation. Its answers are small, and
 the operator decides on them, so nothing is uploaded: `send` and `report` only keep them ready for `response`.
+
+A client's *contribution* has its answer in named parts. The client is *missing* until that is computed, and *unsettled*
+until it is ready for the operator. ``due_at`` is the time of the next `send`: 0 for at once, infinity for not yet.
 """
 
 import math
@@ -59,11 +62,12 @@ class Replies(Delivery):
 
     @override
     def count_failures(self, count: int) -> None:
-        if self._statistic.measures_model:
+        is_evaluation = self._statistic.measures_model
+        if is_evaluation:
             self._recorder.evaluations.labels(outcome=EvaluationState.FAILED.value).inc(count)
 
     @override
     def response(self) -> dict[str, Any]:
-        channel = self._statistic.answer_channel
+        channel = self._statistic.answer_channel  # the name of the part that goes to the operator
         values = {client: ClientAnswer(value=answer[channel]) for client, answer in self._contributions.items()}
         return {"answers": self._refusals | values}

@@ -3,6 +3,9 @@
 The runner of the round passes each client's update to ``add``, and calls ``send`` at the time ``due_at``.
 `SingleUploads` makes a request for each update. A *host*, which trains many clients in one process, uses `PartialSums`:
 it adds updates up exactly, and uploads their sum every few seconds.
+
+The *outbox* holds the updates. A client is *missing* there until it has trained, and *settled* once the aggregator has
+its result. A sum is *open* while it takes updates, and *sealed* once its upload has begun. ``due_at`` is 0 for at once.
 """
 
 import math
@@ -58,14 +61,14 @@ class ToAggregator(Delivery):
     def _target(self, client: int | None = None) -> Destination:
         """Return the round's destination, with the URLs of one client if that is given."""
         target = self.task.destination
-        assert target is not None  # a round
+        assert target is not None  # only a statistic has none
         if client is None:
             return target
         upload_url = target.upload_url.replace(EACH_CLIENT, str(client))
         failure_url = target.failure_url.replace(EACH_CLIENT, str(client))
         return target.model_copy(update={"upload_url": upload_url, "failure_url": failure_url})
 
-    def _accepted(self, clients: Collection[int]) -> None:
+    def _mark_accepted(self, clients: Collection[int]) -> None:
         self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(clients))
         for client in clients:
             self.settle(client)
@@ -99,11 +102,11 @@ class SingleUploads(ToAggregator):
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
-        self._outbox.direct(clients, None)
+        self._outbox.direct(clients, rule=None)
 
     @override
     async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
-        self._outbox.add(client, result, None)
+        self._outbox.add(client, result, tensors=None)
 
     @override
     async def send(self, seconds: float) -> None:
@@ -113,11 +116,11 @@ class SingleUploads(ToAggregator):
         try:
             await self._transfer.upload(self._target(client), update, seconds=seconds, about=about)
         except TransferError as error:
-            if error.code != ErrorCode.ALREADY_REPORTED:
+            if error.code != ErrorCode.ALREADY_REPORTED:  # then an earlier try has arrived
                 self._refuse([client], error)
         self._outbox.single_answered(client)
         if client not in self.failures:
-            self._accepted([client])
+            self._mark_accepted([client])
 
     def _refuse(self, clients: Iterable[int], error: TransferError) -> None:
         """Let the clients of an invalid upload fail. Any other error concerns all clients, and is raised."""
@@ -160,6 +163,7 @@ class PartialSums(SingleUploads):
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         update_type = task.config.update_type if task.config else None
+        # A sum takes 8 bytes for each value, so up to 8 updates of 1 byte each are no larger.
         are_singles_smaller = update_type is not None and len(clients) * DTYPES[update_type].bytes <= SUM_BYTES
         uses_sums = bool(task.sum_url) and not are_singles_smaller
         self._outbox.direct(clients, task.sum_rule if uses_sums else None)
@@ -191,6 +195,7 @@ class PartialSums(SingleUploads):
             self._outbox.sealed = None
         else:
             self._outbox.sum_answered(frozenset(receipt.settled))
-            self._accepted([client for client in receipt.settled if client in self.unsettled])
+            self._mark_accepted([client for client in receipt.settled if client in self.unsettled])
         self._sent_at = now()
-        self._pace.seconds = max(SUM_SECONDS, UPLOAD_SHARE * (self._sent_at - began))
+        upload_seconds = self._sent_at - began
+        self._pace.seconds = max(SUM_SECONDS, UPLOAD_SHARE * upload_seconds)

@@ -43,7 +43,7 @@ from fedjob_protocol.aggregator_api import STATE_KEY, FailureReport, TrainingRep
 __all__ = ["Transfer", "TransferError", "open_session", "training_header"]
 
 EXPECT_ANSWER_BYTES: Final = 16 << 20
-"""An answer to a query is rarely refused, and all parties would wait for the round trip of ``100 Continue``."""
+"""Only larger answers to a query wait for ``100 Continue``. Few are refused, and that round trip delays all parties."""
 
 
 class Transfer(Connection):
@@ -54,7 +54,7 @@ class Transfer(Connection):
     Args:
         session: HTTP session; closed by the caller.
         job_uid: The job that updates belong to.
-        roots: URLs of an external client's servers. The current one replaces scheme and host of all URLs in tasks: the
+        roots: URLs of a member's servers. The current one replaces scheme and host of all URLs in tasks: the
             client reaches the aggregator by another address than the pods, and sends its updates to no other server.
         recorder: The client's metrics.
     """
@@ -74,7 +74,7 @@ class Transfer(Connection):
         """The last model."""
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
-        self._broken: Download | None = None
+        self._broken_download: Download | None = None
         """A member's last download, if it broke off."""
 
     async def load(self, source: ModelOrigin, *, seconds: float, with_state: bool = False) -> LoadedModel:
@@ -89,9 +89,10 @@ class Transfer(Connection):
         deadline = clock() + seconds
         if model is None or model.digest != source.digest:
             model = await self._decoded(source, seconds)
-        if with_state and model.arrays is None and SHARED_KEY in model.metadata:
-            place = {"model_url": f"{source.model_url}/state", "digest": model.metadata.get(STATE_KEY, "")}
-            state = await self._decoded(source.model_copy(update=place), deadline - clock())
+        lacks_state = SHARED_KEY in model.metadata and model.arrays is None  # it has one, which is not fetched yet
+        if with_state and lacks_state:
+            state_fields = {"model_url": f"{source.model_url}/state", "digest": model.metadata.get(STATE_KEY, "")}
+            state = await self._decoded(source.model_copy(update=state_fields), deadline - clock())
             model = replace(model, arrays=state.params)
         if self.job_uid == job_uid:  # otherwise the client has begun another job
             self.model = model
@@ -134,7 +135,7 @@ class Transfer(Connection):
         """Return a model's file and its digest; verify the size and, if it is known, the digest."""
         data, digest = await self._download(model, seconds)
         self._recorder.received_bytes.inc(len(data))
-        if model.digest not in {None, digest}:
+        if model.digest is not None and model.digest != digest:
             raise TransferError(
                 f"{model.model_url} has the digest {digest}, expected {model.digest}",
                 retryable=True,
@@ -143,32 +144,34 @@ class Transfer(Connection):
         return data, digest
 
     async def _download(self, model: ModelOrigin, seconds: float) -> tuple[memoryview, str]:
-        """Fetch a file. A member resumes it: at once after progress, otherwise in the next call."""
-        headers = {"Accept-Encoding": "identity", **self._authority()}
+        """Fetch a file. After a break, a member resumes it: at once if bytes arrived, otherwise in the next call."""
+        headers = {"Accept-Encoding": "identity", **self._token_header()}
         if model.token is not None:
             headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
         url = self._url(model.model_url)
-        is_of_other_job = model.token and model.digest and not self._roots
+        is_member = bool(self._roots)
+        is_of_other_job = model.token and model.digest and not is_member  # from model.initFrom.federatedJob
         other_job = model if is_of_other_job else None
         clock = asyncio.get_running_loop().time
         download = Download(model, min(model.max_model_bytes, self.max_model_bytes))
-        if self._broken is not None and self._broken.model == model:
-            download = self._broken
-        self._broken = None
+        if self._broken_download is not None and self._broken_download.model == model:
+            download = self._broken_download
+        self._broken_download = None
         deadline = clock() + seconds
         while True:
-            before = download.kept_bytes
-            asked = headers | download.headers()
+            bytes_before = download.kept_bytes
+            range_headers = headers | download.headers()
             try:
                 async with self._request(
-                    "GET", url, asked, seconds=deadline - clock(), other_job=other_job
+                    "GET", url, range_headers, seconds=deadline - clock(), other_job=other_job
                 ) as response:
                     return await download.read(response)
             except TransferError as error:
-                if not (self._roots and error.retryable):
+                if not is_member or not error.retryable:
                     raise
-                if download.kept_bytes <= before or clock() >= deadline:
-                    self._broken = download
+                has_progressed = download.kept_bytes > bytes_before
+                if not has_progressed or clock() >= deadline:
+                    self._broken_download = download
                     raise
 
     async def upload(
@@ -176,14 +179,14 @@ class Transfer(Connection):
     ) -> None:
         """Send an update without copying it."""
         headers = self._upload_headers(target, update, routes.SAFETENSORS_MEDIA_TYPE)
-        told = {"examples": update.examples, **json.loads(headers[routes.TRAINING_HEADER])}
-        await self._put(target.upload_url, headers, update, seconds=seconds, about=replace(about, told=told))
+        audited = {"examples": update.examples, **json.loads(headers[routes.TRAINING_HEADER])}
+        await self._put(target.upload_url, headers, update, seconds=seconds, about=replace(about, told=audited))
         self._recorder.sent_bytes.inc(update.size)
 
     async def upload_sum(
         self, target: Destination, url: str, body: EncodedUpdate, *, seconds: float, about: Outgoing = OTHER
     ) -> SumReceipt:
-        """Send the partial sum of a host."""
+        """Send the sum of the updates of several clients of this process."""
         headers = self._upload_headers(target, body, SUM_MEDIA_TYPE)
         async with self._request("PUT", self._url(url), headers, body, seconds=seconds, about=about) as response:
             answer = await read_bounded(response, routes.MAX_JSON_BODY_BYTES)
@@ -211,12 +214,15 @@ class Transfer(Connection):
         self, task: StepTask, session: str, number: int, body: EncodedUpdate, *, seconds: float, about: Outgoing
     ) -> bytes | None:
         """Send a party's message about the queries of a round; return the next query, if it is there soon."""
-        url, headers = self._about_query(task, session, number)
-        media_type = ANSWER_MEDIA_TYPE if number else "application/json"
+        url, headers = self._query_url_and_headers(task, session, number)
+        is_joining = number == 0
+        media_type = "application/json" if is_joining else ANSWER_MEDIA_TYPE
         headers |= {"Content-Type": media_type, routes.DIGEST_HEADER: body.digest, routes.EXAMPLES_HEADER: "0"}
         query = None
-        seconds = max(seconds, 0) + 2 * HOLD_SECONDS  # a party that waits does not miss the deadline
-        if self.piece_bytes is not None and body.size > self.piece_bytes:
+        # The aggregator holds its response until the next query is there. That wait may run past the deadline.
+        seconds = max(seconds, 0) + 2 * HOLD_SECONDS
+        goes_in_pieces = self.piece_bytes is not None and body.size > self.piece_bytes
+        if goes_in_pieces:
             await self._put(url, headers, body, seconds=seconds, about=about)
         else:
             async with self._request(
@@ -228,23 +234,23 @@ class Transfer(Connection):
 
     async def await_query(self, task: StepTask, session: str, number: int) -> bytes | None:
         """Return the query that follows a party's message; ``None`` if there is none yet."""
-        url, headers = self._about_query(task, session, number)
+        url, headers = self._query_url_and_headers(task, session, number)
         async with self._request("GET", self._url(url), headers, seconds=SILENCE_SECONDS) as response:
             return await _query_in(response)
 
-    def _about_query(self, task: StepTask, session: str, number: int) -> tuple[str, dict[str, str]]:
+    def _query_url_and_headers(self, task: StepTask, session: str, number: int) -> tuple[str, dict[str, str]]:
         assert task.queries is not None
         assert task.destination is not None
-        headers = {SESSION_HEADER: session, "Accept-Encoding": "identity", **self._reference(task.destination)}
+        headers = {SESSION_HEADER: session, "Accept-Encoding": "identity", **self._attempt_headers(task.destination)}
         return f"{task.queries.url}/{number}", headers
 
-    def _reference(self, target: Destination) -> dict[str, str]:
+    def _attempt_headers(self, target: Destination) -> dict[str, str]:
         return {
             routes.JOB_HEADER: self.job_uid,
             routes.TERM_HEADER: str(target.term),
             routes.ATTEMPT_HEADER: str(target.attempt),
             routes.BOOT_HEADER: target.boot_id,
-            **self._authority(),
+            **self._token_header(),
         }
 
     def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:
@@ -253,7 +259,7 @@ class Transfer(Connection):
             routes.EXAMPLES_HEADER: str(update.examples),
             routes.DIGEST_HEADER: update.digest,
             routes.TRAINING_HEADER: training_header(update.report),
-            **self._reference(target),
+            **self._attempt_headers(target),
         }
 
     async def report_failure(
@@ -281,7 +287,8 @@ class Transfer(Connection):
         try:
             await self.send_json("PUT", url, report.model_dump_json(by_alias=True), seconds=seconds, about=about)
         except TransferError as error:
-            error.retryable |= error.code is None  # a proxy has refused it, so the aggregator still waits
+            if error.code is None:  # the refusal is a proxy's, so the aggregator still waits for this report
+                error.retryable = True
             raise
 
 
@@ -298,11 +305,12 @@ async def _query_in(response: aiohttp.ClientResponse) -> bytes | None:
 def training_header(report: TrainingReport) -> str:
     """Return a report as JSON in ASCII. If it is too long, leave out epochs, then metrics."""
     epochs = report.epochs
-    most = len(report.epochs)
+    kept_epochs = len(epochs)
     while len(text := report.model_dump_json(by_alias=True, ensure_ascii=True)) > routes.MAX_REPORT_BYTES:
-        if most:
-            most //= 2
-            report = report.model_copy(update={"epochs": evenly_spaced(epochs, most)})
+        if kept_epochs:
+            kept_epochs //= 2
+            report = report.model_copy(update={"epochs": evenly_spaced(epochs, kept_epochs)})
         else:
-            report = report.model_copy(update={"metrics": dict(list(report.metrics.items())[:-1])})
+            all_but_last = list(report.metrics.items())[:-1]
+            report = report.model_copy(update={"metrics": dict(all_but_last)})
     return text

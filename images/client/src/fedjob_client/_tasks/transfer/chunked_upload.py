@@ -46,10 +46,11 @@ def split(update: EncodedUpdate, piece_bytes: int) -> Iterator[EncodedUpdate]:
 def window(in_flight: int, piece_seconds: float, round_trip_seconds: float) -> int:
     """Return how many pieces to keep in flight: one, and twice what the link has carried per round trip.
 
-    More would only queue up, and be lost in a cut. The factor lets the number grow until the link is full.
+    More would only queue up, and be lost if the connection breaks. The factor 2 lets the number grow until the link is
+    full. Subtracting 0.05 keeps a link with a negligible round trip at one piece.
     """
-    carried = in_flight * round_trip_seconds / max(piece_seconds, round_trip_seconds, 1e-6)
-    return min(1 + math.ceil(2 * carried - 0.05), MAX_IN_FLIGHT)
+    pieces_per_round_trip = in_flight * round_trip_seconds / max(piece_seconds, round_trip_seconds, 1e-6)
+    return min(1 + math.ceil(2 * pieces_per_round_trip - 0.05), MAX_IN_FLIGHT)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,10 +58,11 @@ class PieceRequests:
     """The steps of one upload. All raise `TransferError`."""
 
     audit: Callable[[], Awaitable[None]]
-    """Writes the line of the whole message."""
+    """Writes one line for the whole update into the site's audit log."""
     ask: Callable[[], Awaitable[PiecesView | None]]
     """Returns the state of the upload; ``None`` if it is accepted."""
     send: Callable[[int, EncodedUpdate], Awaitable[None]]
+    """Sends the piece with a number."""
 
 
 class PieceSender:
@@ -85,11 +87,13 @@ class PieceSender:
             raise TransferError(f"the upload timed out after {seconds:.0f} s and {sent}", retryable=True) from None
 
     async def _try(self) -> bool:
-        before = len(self._delivered)
+        """Return whether the update is accepted; ``False`` after a break that is worth another try at once."""
+        delivered_before = len(self._delivered)
         try:
             await self._resume()
         except TransferError as error:
-            if not error.retryable or len(self._delivered) == before:
+            has_progressed = len(self._delivered) > delivered_before
+            if not error.retryable or not has_progressed:
                 raise
             return False
         return True
@@ -109,8 +113,10 @@ class PieceSender:
             if view is None:
                 return deque()
             self._round_trip_seconds = min(self._round_trip_seconds, time.perf_counter() - began)
-            missing = deque(sorted(set(range(view.received, len(self._pieces))) - set(view.ahead)))
-            if view.is_open and missing:
+            # The aggregator has all pieces before ``received``, and the later ones in ``ahead``.
+            later_pieces = set(range(view.received, len(self._pieces)))
+            missing = deque(sorted(later_pieces - set(view.ahead)))
+            if view.is_open and missing:  # it is not open while it waits for other uploads
                 return missing
             await asyncio.sleep(PAUSE_SECONDS)
 
@@ -118,7 +124,8 @@ class PieceSender:
         flying: dict[asyncio.Task[TransferError | None], int] = {}
         try:
             while missing or flying:
-                end = min(flying.values(), default=missing[0] if missing else 0) + MAX_IN_FLIGHT
+                oldest_unanswered = min(flying.values()) if flying else missing[0]
+                end = oldest_unanswered + MAX_IN_FLIGHT  # the protocol lets a sender get no further ahead
                 while missing and missing[0] < end and len(flying) < self._window:
                     number = missing.popleft()
                     flying[asyncio.create_task(self._send(number))] = number

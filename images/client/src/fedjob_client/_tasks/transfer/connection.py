@@ -48,7 +48,7 @@ class Connection:
         self.token: str | None = None
         """Token that a member received when it registered."""
         self.site_pass: str | None = None
-        """Pass of a member at the hub of a federation."""
+        """The credential by which the server of a federation knows a member's site."""
         self.piece_bytes: int | None = None
         """Size of the pieces of a member's uploads, if its server takes pieces."""
         self.proxies: Mapping[str, Proxy] = {}
@@ -59,14 +59,15 @@ class Connection:
     def audit_with(self, write_line: Callable[[Outgoing, str, int, str], None], *, requires_tls: bool) -> None:
         """Call a function with description, server, size and digest before each try to send. If it raises, do not send.
 
-        ``requires_tls`` repeats the rule of the session, whose middlewares are replaced by those of a request.
+        The function runs in a middleware of the request, and aiohttp then skips those of the session. So with
+        ``requires_tls``, the session's refusal of plain HTTP is added again.
         """
         self._write_line = write_line
         self._checks = (only_https,) if requires_tls else ()
 
     @property
     def server_url(self) -> str:
-        """URL of an external client's current server, without a slash at the end."""
+        """URL of a member's current server, without a slash at the end."""
         return self._roots[0]
 
     def try_next_server(self) -> None:
@@ -86,12 +87,16 @@ class Connection:
     ) -> bytes:
         """Send JSON, by default with the client's own token, and return the response.
 
-        If its content matters, ``most`` limits its size. ``about`` describes the message for the audit log; ``None``
-        is for registration and polls, which hold nothing of a job or of the data.
+        Pass ``most``, the limit of the response in bytes, if its content matters. ``about`` describes the message for
+        the audit log; ``None`` is for registration and polls, which hold nothing of a job or of the data.
         """
-        headers = {"Content-Type": "application/json", **(self._authority() if headers is None else headers)}
+        if headers is None:
+            headers = self._token_header()
+        headers = {"Content-Type": "application/json", **headers}
         async with self._request(method, url, headers, body.encode(), seconds=seconds, about=about) as response:
-            return await (read_answer(response) if most is None else read_bounded(response, most))
+            if most is None:
+                return await read_answer(response)
+            return await read_bounded(response, most)
 
     async def _put(
         self, url: str, headers: Mapping[str, str], body: EncodedUpdate, *, seconds: float, about: Outgoing
@@ -108,10 +113,10 @@ class Connection:
     def _piece_requests(
         self, url: str, headers: Mapping[str, str], body: EncodedUpdate, about: Outgoing
     ) -> PieceRequests:
-        """Return the steps of an upload in pieces. One line covers a try, as its requests hold only that message."""
+        """Return the steps of an upload in pieces. Each try has one line in the audit log, which covers all pieces."""
         headers = {**headers, LENGTH_HEADER: str(body.size)}
         server = self.server_url
-        short = {name: value for name, value in headers.items() if name != routes.TRAINING_HEADER}
+        without_report = {name: value for name, value in headers.items() if name != routes.TRAINING_HEADER}
 
         async def audit() -> None:
             if self._write_line is not None:
@@ -121,13 +126,14 @@ class Connection:
         async def ask() -> PiecesView | None:
             async with self._request("PUT", url, headers, seconds=SILENCE_SECONDS, about=None) as response:
                 raw = await read_bounded(response)
+            is_unfinished = response.status == HTTPStatus.ACCEPTED
             try:
-                return PiecesView.model_validate_json(raw) if response.status == HTTPStatus.ACCEPTED else None
+                return PiecesView.model_validate_json(raw) if is_unfinished else None
             except ValidationError as error:
                 raise TransferError(f"{url} does not answer with the state of the upload", retryable=True) from error
 
         async def send(number: int, piece: EncodedUpdate) -> None:
-            numbered = {**short, PIECE_HEADER: str(number)}
+            numbered = {**without_report, PIECE_HEADER: str(number)}
             async with self._request("PUT", url, numbered, piece, seconds=PIECE_SECONDS, about=None):
                 pass
 
@@ -153,13 +159,18 @@ class Connection:
         """
         proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
         try:
-            target = verified(url) if other_job is None else {**verified(url, other_job.authority), "middlewares": ()}
+            # `verified` returns the URL with the options that check the server's certificate.
+            if other_job is None:
+                options = verified(url)
+            else:
+                options = verified(url, other_job.authority)
+                options["middlewares"] = ()  # without this job's demand for TLS
             if body is not None and about is not None:
-                target |= self._audited(about, body)
+                options |= self._audited(about, body)
             async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
                 async with self._session.request(
                     method,
-                    **target,
+                    **options,
                     data=payload_of(body, limit) if isinstance(body, EncodedUpdate) else body,
                     headers={**headers, SITE_HEADER: self.site_pass} if self.site_pass else headers,
                     expect100=isinstance(body, EncodedUpdate) and body.size > expect_bytes,
@@ -182,7 +193,7 @@ class Connection:
             raise TransferError(message + self._hint(error, url, proxy), retryable=True) from error
 
     def _audited(self, about: Outgoing, body: EncodedUpdate | bytes) -> dict[str, object]:
-        """Return the options of a request that write its line. A middleware also sees aiohttp's own second try."""
+        """Return the options that write a request's audit line. A middleware sees aiohttp's own retry too."""
         write_line = self._write_line
         if write_line is None:
             return {}
@@ -198,11 +209,13 @@ class Connection:
         return {"middlewares": (*self._checks, write)}
 
     def _hint(self, error: Exception, url: str, proxy: Proxy | None) -> str:
-        is_unknown = re.search("issuer|self.signed", str(error)) is not None
-        if isinstance(error, aiohttp.ClientConnectorCertificateError) and self._roots:
+        """Return advice to append to the message of a failed request, or nothing."""
+        is_member = bool(self._roots)
+        has_unknown_issuer = re.search("issuer|self.signed", str(error)) is not None
+        if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_member:
             if remedy := remedy_for_dates(error.certificate_error, utc_now()):
                 return f"; {remedy}"
-            if is_unknown:
+            if has_unknown_issuer:
                 return "; if another authority signed the certificate, name its file with --server-ca"
         if isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
             return "; perhaps the server needs https://"
@@ -210,10 +223,11 @@ class Connection:
             return "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
         return "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly" if proxy else ""
 
-    def _authority(self) -> dict[str, str]:
+    def _token_header(self) -> dict[str, str]:
         return {routes.TOKEN_HEADER: self.token} if self.token else {}
 
     def _url(self, url: str) -> str:
+        """Return the URL to use for one in a task. A member keeps only its path and query."""
         if not self._roots:
             return url
         parts = urlsplit(url)

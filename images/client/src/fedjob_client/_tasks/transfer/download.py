@@ -31,7 +31,7 @@ class Download:
     @property
     def kept_bytes(self) -> int:
         """Bytes that the next request need not fetch. Only a strong ETag proves that the rest is of the same file."""
-        has_strong_tag = re.fullmatch('"[!#-~]+"', self._tag) is not None
+        has_strong_tag = re.fullmatch('"[!#-~]+"', self._tag) is not None  # quoted, and without the prefix W/
         if has_strong_tag and self._received < len(self._data):
             return self._received
         return 0
@@ -49,9 +49,9 @@ class Download:
         if response.status != HTTPStatus.PARTIAL_CONTENT:
             self._begin(int(declared), response.headers.get("ETag", ""))
         elif not self._is_rest(response, int(declared)):
-            self._tag = ""
+            self._tag = ""  # so the next request asks for the whole file
             raise TransferError(f"{url} answers with another part than the requested one", retryable=True)
-        async for chunk in response.content.iter_any():  # never more than the length
+        async for chunk in response.content.iter_any():  # aiohttp yields no more than Content-Length
             self._data[self._received : self._received + len(chunk)] = chunk
             self._received += len(chunk)
             self._hasher.update(chunk)
@@ -62,20 +62,21 @@ class Download:
     def _is_rest(self, response: aiohttp.ClientResponse, length: int) -> bool:
         start = self._received
         total = len(self._data)
-        answered = (response.headers.get("Content-Range"), response.headers.get("ETag"), length)
-        return answered == (f"bytes {start}-{total - 1}/{total}", self._tag, total - start)
+        has_requested_range = response.headers.get("Content-Range") == f"bytes {start}-{total - 1}/{total}"
+        is_same_file = response.headers.get("ETag") == self._tag
+        return has_requested_range and is_same_file and length == total - start
 
     def _begin(self, length: int, tag: str) -> None:
-        has = f"{self.model.model_url} has {length} bytes"
+        size_text = f"{self.model.model_url} has {length} bytes"
         if length > self._max_bytes:
-            raise TransferError(f"{has}, the limit is {self._max_bytes}", retryable=False, code=ErrorCode.TOO_LARGE)
-        make_room(length)
+            message = f"{size_text}, the limit is {self._max_bytes}"
+            raise TransferError(message, retryable=False, code=ErrorCode.TOO_LARGE)
+        make_room(length)  # returns freed memory to the system before a large allocation
         try:
             self._data = np.empty(length, dtype=np.uint8).data  # only written pages use memory
         except MemoryError:
-            raise TransferError(
-                f"{has}, more than fit into memory", retryable=False, code=ErrorCode.TOO_LARGE
-            ) from None
+            message = f"{size_text}, more than fit into memory"
+            raise TransferError(message, retryable=False, code=ErrorCode.TOO_LARGE) from None
         self._received = 0
         self._hasher = Digest()
         self._tag = tag

@@ -37,7 +37,7 @@ async def read_answer(response: aiohttp.ClientResponse) -> bytes:
 
 
 async def read_bounded(response: aiohttp.ClientResponse, most: int = MAX_ANSWER_BYTES) -> bytes:
-    """Return the start of a body."""
+    """Return a body, but stop after the chunk that reaches ``most`` bytes."""
     body = bytearray()
     async for chunk in response.content.iter_any():
         body += chunk
@@ -50,17 +50,17 @@ async def refusal_of(response: aiohttp.ClientResponse) -> TransferError:
     """Convert an error response to an exception."""
     raw = await read_bounded(response)
     status = response.status
-    by_status = status in RETRYABLE_STATUS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    is_transient_status = status in RETRYABLE_STATUS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
     try:
         problem = ProblemDetails.model_validate_json(raw)
-    except ValidationError:
+    except ValidationError:  # not an error of the aggregator, but probably the page of a proxy
         message = f"{response.method} {response.url} answers with status {status}"
         size = response.request_info.headers.get("Content-Length")
         if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and size:
             message += f": a request of {size} bytes is too large for a proxy"
-        return TransferError(message, retryable=by_status)
+        return TransferError(message, retryable=is_transient_status)
     try:
         retryable = ErrorCode(problem.code).retryable
     except ValueError:  # an unknown code
-        retryable = by_status
+        retryable = is_transient_status
     return TransferError(problem.detail, retryable=retryable, code=problem.code)

@@ -16,7 +16,7 @@ from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT
 from fedjob_protocol._privacy.tls import PodTls, require_https, trusting
 
 ANSWER_SECONDS: Final = 300.0
-"""Time limit for the response to an update, from its last byte on: the aggregator verifies and folds it."""
+"""Time limit for the response to an update, from its last byte on. The aggregator first verifies it and adds it up."""
 EXPECT_SECONDS: Final = 1.0
 """Time to wait for ``100 Continue``. Then the update is sent anyway: some servers do not support it."""
 ONE_PIECE_BYTES: Final = 64 << 10
@@ -32,9 +32,9 @@ def open_session(
         token: Token that is sent with every request, if any.
         authority: PEM file with the authority that signed the servers' certificates; ``None``: those of the system.
         tls: Credentials of a pod. Then only its job's authority counts, and requests without TLS are refused.
-        has_https: True if a member's server has TLS. Other processes are spared reading the system's authorities.
+        has_https: True at a site whose server has TLS. Other processes are spared reading the system's authorities.
     """
-    context: ssl.SSLContext | bool = True
+    context: ssl.SSLContext | bool = True  # aiohttp's default verification
     if tls is not None:
         context = trusting(tls.authority)
     elif authority is not None or has_https:
@@ -46,6 +46,7 @@ def open_session(
         headers=headers,
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
+        # Room for the pieces of an upload, and for 8 other requests beside them.
         connector=aiohttp.TCPConnector(limit=8 + MAX_IN_FLIGHT, ssl=context),
         request_class=PatientRequest,
         middlewares=() if tls is None else (only_https,),
@@ -64,11 +65,11 @@ class PatientRequest(aiohttp.ClientRequest):
     @override
     def update_expect_continue(self, expect: bool = False) -> None:
         super().update_expect_continue(expect)
-        if self._continue is not None:
-            self.loop.call_later(EXPECT_SECONDS, _go_on, self._continue)
+        if self._continue is not None:  # the future that aiohttp awaits before it sends the body
+            self.loop.call_later(EXPECT_SECONDS, _stop_waiting, self._continue)
 
 
-def _go_on(permission: asyncio.Future[bool]) -> None:
+def _stop_waiting(permission: asyncio.Future[bool]) -> None:
     if not permission.done():
         permission.set_result(True)
 
@@ -79,7 +80,7 @@ class UpdatePayload(Payload):
     Once it is sent, the time limit of the request becomes that of the response.
     """
 
-    _autoclose = True
+    _autoclose = True  # tells aiohttp that there is no file to close
 
     def __init__(self, body: EncodedUpdate, limit: asyncio.Timeout) -> None:
         super().__init__(body.blocks, content_type=routes.SAFETENSORS_MEDIA_TYPE)
@@ -93,12 +94,12 @@ class UpdatePayload(Payload):
     @override
     async def write(self, writer: AbstractStreamWriter) -> None:
         writer.send_headers()  # or aiohttp copies the first block, to send it with them
-        for block in self._value:
+        for block in self._value:  # the base class keeps the blocks there
             await writer.write(block)
-        end = asyncio.get_running_loop().time() + ANSWER_SECONDS
-        when = self._limit.when()
-        if when is not None and when > end:
-            self._limit.reschedule(end)
+        answer_deadline = asyncio.get_running_loop().time() + ANSWER_SECONDS
+        request_deadline = self._limit.when()
+        if request_deadline is not None and request_deadline > answer_deadline:
+            self._limit.reschedule(answer_deadline)
 
 
 def payload_of(body: EncodedUpdate, limit: asyncio.Timeout) -> UpdatePayload | bytes:

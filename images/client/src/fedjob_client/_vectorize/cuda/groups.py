@@ -21,47 +21,57 @@ from fedjob_client.trainer import TrainConfig
 
 TRIED_FEATURES: Final = 3
 CLOSE: Final = 1e-2
-"""Products on a GPU may have only the 10 bits of TF32."""
+"""The tolerance of the comparison. It is loose, since products on a GPU may have only the 10 bits of TF32."""
 
 
 def descent_on_gpu(model: Model) -> type[StackedDescent] | None:
-    """Return the class for a model whose trainer has chosen the GPU; ``None`` if the model has no groups.
+    """Return the class for a model whose trainer has chosen the GPU; ``None`` if there is none for this model.
 
     Raises:
         GpuUnavailableError: Its results are wrong.
     """
-    if type(model) is not Mlp and type(model) not in choice.LINKS:
+    has_regression_kernel = type(model) in choice.LINKS
+    if type(model) is not Mlp and not has_regression_kernel:
         return None
     return _checked(type(model), own_ordinal(), choice.NETWORKS_DEVICE)
 
 
 @cache
 def _checked(model: type[Model], ordinal: int, device: str) -> type[StackedDescent]:
-    kind: type[StackedDescent]
+    """Create a subclass that is bound to the GPU with this ordinal, or number, and try it out."""
+    descent_class: type[StackedDescent]
     if model is Mlp:
         from fedjob_client._vectorize.cuda.stacked_networks import StackedNetworks  # noqa: PLC0415 - imports PyTorch
 
-        kind = type("OnGpu", (StackedNetworks,), {"device": f"{device}:{ordinal}" if ordinal else device})
+        torch_device = f"{device}:{ordinal}" if ordinal else device
+        descent_class = type("OnGpu", (StackedNetworks,), {"device": torch_device})
     else:
         from fedjob_client._vectorize.cuda.stacked_regressions import StackedRegressions  # noqa: PLC0415 - imports Numba
 
         on_device = partial(choice._on_gpu, ordinal)  # noqa: SLF001 - of this package
-        kind = type("OnGpu", (StackedRegressions,), {"link": choice.LINKS[model], "on_device": on_device})
-    with choice._trying():  # noqa: SLF001
-        _try_out(kind, Mlp(MlpParameters(hidden_sizes=(4,))) if model is Mlp else model())
-    return kind
+        descent_class = type("OnGpu", (StackedRegressions,), {"link": choice.LINKS[model], "on_device": on_device})
+    with choice._trying():  # noqa: SLF001 - it turns any error into `GpuUnavailableError`
+        tiny_model = Mlp(MlpParameters(hidden_sizes=(4,))) if model is Mlp else model()
+        _try_out(descent_class, tiny_model)
+    return descent_class
 
 
-def _try_out(kind: type[StackedDescent], model: Model) -> None:
-    x = (np.arange(4 * TRIED_FEATURES).reshape(4, -1) % 7 - 3).astype(model.dtype)
-    y = np.arange(4, dtype=np.int64 if model.is_classifier else np.float64) % 2
-    params = model.init(random_generator(0), (TRIED_FEATURES,), 2)
-    config = TrainConfig(round=1, batch_size=4)
-    plans = [BatchPlan(examples=Split(x=x[at:], y=y[at:]), class_weights=None, config=config) for at in (0, 1)]
+def _try_out(gpu_class: type[StackedDescent], model: Model) -> None:
+    """Take one step for two clients, with 4 and 3 rows, on the GPU and on the CPU; raise if the results differ."""
+    rows = 4
+    classes = 2
+    x = (np.arange(rows * TRIED_FEATURES).reshape(rows, -1) % 7 - 3).astype(model.dtype)  # from -3 to 3
+    y = np.arange(rows, dtype=np.int64 if model.is_classifier else np.float64) % classes
+    params = model.init(random_generator(0), (TRIED_FEATURES,), classes)
+    config = TrainConfig(round=1, batch_size=rows)
+    splits = [Split(x=x[first_row:], y=y[first_row:]) for first_row in (0, 1)]
+    plans = [BatchPlan(examples=split, class_weights=None, config=config) for split in splits]
     (chunk,) = chunks(plans, len(plans), model.dtype)
+    no_corrections = [None] * len(plans)
     results = []
-    for each in (kind, StackedDescent):
-        descent = each(model, params, config, [None] * len(plans))
-        results.append([*descent.run(chunk, config.check_cancelled), *descent.params.values()])
-    if not all(np.allclose(one, other, CLOSE, CLOSE) for one, other in zip(*results, strict=True)):
+    for descent_class in (gpu_class, StackedDescent):
+        descent = descent_class(model, params, config, no_corrections)
+        losses, correct = descent.run(chunk, config.check_cancelled)
+        results.append([losses, correct, *descent.params.values()])
+    if not all(np.allclose(on_gpu, on_cpu, rtol=CLOSE, atol=CLOSE) for on_gpu, on_cpu in zip(*results, strict=True)):
         raise GpuUnavailableError("the results of a group differ between this GPU and the CPU; please report this")

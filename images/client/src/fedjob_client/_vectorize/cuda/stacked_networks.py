@@ -20,7 +20,9 @@ class StackedNetworks(StackedDescent):
     """Keeps parameters and optimizers on `device`."""
 
     library = torch
-    has_fixed_width = True  # cuBLAS chooses its kernels by the number of matrices too
+    # cuBLAS chooses its kernels, and so its rounding, by the number of matrices. The stack is therefore padded to a
+    # fixed number of clients, so that one client's result does not depend on how many others there are.
+    has_fixed_width = True
     device = "cuda"
 
     @override
@@ -29,10 +31,10 @@ class StackedNetworks(StackedDescent):
             return super().run(chunk, check_cancelled)
 
     @override
-    def _placed(self, array: Array) -> Any:
+    def _to_device(self, array: Array) -> Any:
         return torch.from_numpy(array).to(self.device)
 
     @override
-    def _fetched(self, array: Any) -> Array:
+    def _to_numpy(self, array: Any) -> Array:
         on_cpu: Array = array.cpu().numpy()
         return on_cpu

@@ -5,6 +5,9 @@ float32, sums over rows float64, and the optimizers run on the CPU.
 
 This serves ``training.vectorize``, where a *group* is the clients that train at once, and a *lane* is a client's
 position among them. The kernel's ``x`` has the shape ``(steps, lanes, rows, features)``.
+A lane's ``params`` are its weights ``(features, classes)``, flattened, and then its intercepts. Its ``totals`` have the
+gradient in the same order, followed by the sum of the losses and the number of correct answers. A *chunk* holds the
+batches of some consecutive steps.
 """
 
 # ruff: noqa: ANN001, ANN202 - Numba infers the types of kernels
@@ -41,9 +44,10 @@ def group_kernel(link: str) -> Any:
         rows = counts[step, lane]
         features = x.shape[3]
         classes = scores.shape[2]
+        # First the threads share the rows. `derivative` overwrites a row's scores with the loss's derivatives by them.
         for row in range(thread, rows, threads):
             for c in range(classes):
-                score = params[lane, features * classes + c]
+                score = params[lane, features * classes + c]  # the intercept
                 for j in range(features):
                     score += x[step, lane, row, j] * params[lane, j * classes + c]
                 scores[lane, row, c] = score
@@ -51,16 +55,17 @@ def group_kernel(link: str) -> Any:
             metrics[lane, row, 0] = loss
             metrics[lane, row, 1] = right
         cuda.syncthreads()
+        # Then they share the totals, and each sums its own over all rows.
         for output in range(thread, totals.shape[1], threads):
             feature = output // classes
             column = output % classes
             total = float64(0)
             for row in range(rows):
-                if feature < features:
+                if feature < features:  # a weight
                     total += x[step, lane, row, feature] * scores[lane, row, column]
-                elif feature == features:
+                elif feature == features:  # an intercept
                     total += scores[lane, row, column]
-                else:
+                else:  # a metric
                     total += metrics[lane, row, output - params.shape[1]]
             totals[lane, output] = total
 
@@ -81,9 +86,11 @@ class StackedRegressions(StackedDescent):
 
     @override
     def _gradient_of(self, chunk: Chunk) -> Callable[[int, int], None]:
-        steps, width, rows, features = chunk.x.shape
-        size = self._vectors.shape[1]
-        factor = 2.0 if self.link == "linear" else 1.0
+        """Copy a chunk to the GPU. Return a function that sets the gradients of the first lanes for one step."""
+        steps, lane_count, rows, features = chunk.x.shape
+        model_size = self._vectors.shape[1]  # the base class has a vector of parameters for each lane
+        classes = model_size // (features + 1)
+        factor = 2.0 if self.link == "linear" else 1.0  # the kernel leaves out the 2 in the derivative of error²
         try:
             with np.errstate(over="raise"):
                 examples = (
@@ -93,23 +100,26 @@ class StackedRegressions(StackedDescent):
         except FloatingPointError:
             raise DataError("the data have values beyond float32, which a GPU computes in: use device CPU") from None
         x, y, counts = map(cuda.to_device, (*examples, chunk.counts))
-        params = cuda.device_array((width, size), np.float32)
-        scores = cuda.device_array((width, rows, size // (features + 1)), np.float32)
-        metrics = cuda.device_array((width, rows, METRICS), np.float32)
-        totals = cuda.device_array((width, size + METRICS), np.float64)
+        params = cuda.device_array((lane_count, model_size), np.float32)
+        scores = cuda.device_array((lane_count, rows, classes), np.float32)
+        metrics = cuda.device_array((lane_count, rows, METRICS), np.float32)
+        totals = cuda.device_array((lane_count, model_size + METRICS), np.float64)
         kernel = group_kernel(self.link)
         threads = SIMULATED_THREADS if is_simulated() else THREADS
-        self._metrics = np.zeros((steps, width, METRICS))
+        self._metrics = np.zeros((steps, lane_count, METRICS))
 
         def gradient(step: int, lanes: int) -> None:
             params.copy_to_device(self._vectors.astype(np.float32))
             kernel[lanes, threads](x, y, counts, step, params, scores, metrics, totals)
             sums = totals.copy_to_host()[:lanes]
-            self._gradients[:lanes] = sums[:, :size] * (factor / chunk.counts[step, :lanes, None])
-            self._metrics[step, :lanes] = sums[:, size:]
+            batch_rows = chunk.counts[step, :lanes, None]
+            self._gradients[:lanes] = sums[:, :model_size] * (factor / batch_rows)
+            self._metrics[step, :lanes] = sums[:, model_size:]
 
         return gradient
 
     @override
     def _sums(self, chunk: Chunk) -> tuple[Array, Array]:
-        return self._metrics[..., 0], self._metrics[..., 1]
+        losses = self._metrics[..., 0]
+        correct = self._metrics[..., 1]
+        return losses, correct

@@ -3,6 +3,7 @@
 In each round, the task runner calls `DenseGroup.lane` for every client, which collects its examples and settings in a
 *lane*. `DenseGroup.train` then stacks the lanes whose batches have the same length, and runs one gradient descent over
 each stack. A client with very large batches gains nothing from that, and trains alone.
+A *chunk* holds the batches of some consecutive steps of a stack, and a *correction* is added to each gradient.
 """
 
 from collections.abc import Sequence
@@ -52,6 +53,7 @@ class _Lane:
     step_size: float | None
     """The total size of the client's steps, which an algorithm with a correction needs, such as Scaffold."""
     validate: Validate | None
+    """Computes the metrics over the held-out examples after each epoch, if the job asks for them."""
     trained: _Trained | None = None
     """The result, if the client has trained alone or has no examples."""
 
@@ -88,10 +90,11 @@ class DenseGroup:
         capacity = GPU_VALUES if on_gpu else CACHED_VALUES
         fitting_models = max(capacity // model_size, 1)
         self.width = min(fitting_models, MAX_WIDTH)
+        """The number of clients that train at once."""
 
     def lane(self, trainer: Any, config: TrainConfig) -> _Lane:
         """Return a client's examples and settings. A client with large batches trains here, alone."""
-        _, examples, class_weights = trainer.problem(self._params)
+        _model, examples, class_weights = trainer.problem(self._params)
         plan = BatchPlan(examples=examples, class_weights=class_weights, config=config)
         step_size = None
         if config.correction is not None:
@@ -100,7 +103,8 @@ class DenseGroup:
         if not len(examples):
             return replace(lane, trained=_Trained(params=self._params, epochs=[], validations=[]))
         batch_rows = min(len(examples), config.batch_size)
-        if batch_rows * examples.x.shape[1] >= LARGE_BATCH:
+        feature_count = examples.x.shape[1]
+        if batch_rows * feature_count >= LARGE_BATCH:
             return replace(lane, trained=self._train_alone(trainer, config))
         return lane
 
@@ -132,6 +136,7 @@ class DenseGroup:
     def _train_stack(self, lanes: Sequence[_Lane]) -> list[_Trained]:
         """Train the lanes of one of the `_stacks` in a single gradient descent."""
         plans = [lane.plan for lane in lanes]
+        # Where the rounding depends on the number of lanes, as in cuBLAS, empty lanes pad the stack to the full width.
         width = self.width if self._descent_class.has_fixed_width else len(lanes)
         corrections = [plan.config.correction for plan in plans]
         corrections += [None] * (width - len(plans))
@@ -146,10 +151,10 @@ class DenseGroup:
         for chunk in chunks(plans, width, self._model.dtype, pause_every):
             losses, correct = descent.run(chunk, self._config.check_cancelled)
             chunk_sums.append(np.stack([losses, correct, chunk.counts]))
-            steps_taken += len(chunk.active)
+            steps_taken += len(chunk.active)  # it has an entry for each step
             ends_epoch = steps_taken % longest.epoch_steps == 0 or steps_taken == longest.steps
             if validate and ends_epoch:
-                validations.append(validate(_params_of_lane(descent.params, 0)))
+                validations.append(validate(_params_of_lane(descent.params, position=0)))
 
         stacked_params = descent.params
         sums = np.concatenate(chunk_sums, axis=1)  # (3, steps, lanes)
@@ -195,7 +200,7 @@ def _stacks(lanes: Sequence[_Lane]) -> list[list[int]]:
     stacks: dict[tuple[int, int], list[int]] = {}
     for position in untrained:
         lane = lanes[position]
-        reserved_for = position if lane.validate else -1
+        reserved_for = position if lane.validate else -1  # -1: the stack is open to all lanes
         stacks.setdefault((lane.plan.rows, reserved_for), []).append(position)
     return [stacks[key] for key in sorted(stacks)]
 

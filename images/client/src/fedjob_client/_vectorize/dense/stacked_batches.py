@@ -18,8 +18,9 @@ from fedjob_client.data.dataset import Split, random_generator
 from fedjob_client.trainer import Array, TrainConfig
 
 CHUNK_VALUES: Final = 1 << 20
-"""Inputs that are gathered at a time."""
+"""The most input values in a chunk, unless a single step has more."""
 PADDING: Final = -1
+"""The row number that marks padding."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,8 +33,13 @@ class BatchPlan:
 
     @property
     def rows(self) -> int:
-        """Length of its padded batches. The bits of a product depend on it, so it follows from this client alone."""
-        return min(self.config.batch_size, 1 << (len(self.examples) - 1).bit_length())
+        """The length of its padded batches.
+
+        The rounding of a matrix product depends on the shapes, so this follows from this client alone. Small clients
+        round up to a power of two, so that many of them have the same length and can train together.
+        """
+        next_power_of_two = 1 << (len(self.examples) - 1).bit_length()
+        return min(self.config.batch_size, next_power_of_two)
 
     @property
     def steps(self) -> int:
@@ -43,7 +49,8 @@ class BatchPlan:
     @property
     def epoch_steps(self) -> int:
         """Steps of a whole epoch."""
-        return -(-len(self.examples) // self.config.batch_size)
+        batch_size = self.config.batch_size
+        return (len(self.examples) + batch_size - 1) // batch_size
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,46 +60,56 @@ class Chunk:
     x: Array
     y: Array
     weights: Array
-    """Those of the classes, or 1; for padding 0."""
+    """The weight of each row: that of its class, or 1 without class weights, and 0 for padding."""
     counts: Array
-    """Rows before the padding."""
+    """The number of real rows in each batch."""
     active: Sequence[int]
-    """For each step, the number of clients that take it. They are the first."""
+    """For each step, the number of clients that take it. These have the first lanes."""
 
 
 def chunks(
     plans: Sequence[BatchPlan], lanes: int, dtype: np.dtype[Any], most_steps: int | None = None
 ) -> Iterator[Chunk]:
-    """Yield all steps of plans with equal `BatchPlan.rows`, the longest first; lanes beyond the plans stay empty."""
+    """Yield all steps of some clients, a chunk at a time.
+
+    Args:
+        plans: Plans with equal `BatchPlan.rows`, in descending order of their steps.
+        lanes: The number of lanes. Those beyond the plans stay empty.
+        dtype: The type of inputs and weights.
+        most_steps: A chunk ends at each multiple of this, so that the caller can pause there.
+    """
     first = plans[0]
-    ends = np.array([plan.steps for plan in plans])
+    plan_steps = np.array([plan.steps for plan in plans])
+    total_steps = plan_steps[0]
     rows = first.rows
     features = first.examples.x.shape[1]
-    length = max(CHUNK_VALUES // (lanes * rows * max(features, 1)), 1)
+    values_per_step = lanes * rows * max(features, 1)
+    steps_per_chunk = max(CHUNK_VALUES // values_per_step, 1)
     sources = [_BatchRows(plan) for plan in plans]
     begin = 0
-    while begin < ends[0]:
-        steps = min(length, ends[0] - begin)
+    while begin < total_steps:
+        steps = min(steps_per_chunk, total_steps - begin)
         if most_steps:
             steps_until_pause = most_steps - begin % most_steps
             steps = min(steps, steps_until_pause)
         x = np.zeros((steps, lanes, rows, features), dtype)
-        y = np.zeros(x.shape[:3], first.examples.y.dtype)
-        weights = np.zeros(x.shape[:3], dtype)
-        counts = np.zeros(x.shape[:2], np.int64)
+        y = np.zeros((steps, lanes, rows), first.examples.y.dtype)
+        weights = np.zeros((steps, lanes, rows), dtype)
+        counts = np.zeros((steps, lanes), np.int64)
         for lane, plan in enumerate(plans):
-            lane_steps = min(steps, ends[lane] - begin)
-            if lane_steps <= 0:
+            lane_steps = min(steps, plan_steps[lane] - begin)
+            if lane_steps <= 0:  # this client has finished, and so have all after it
                 break
             numbers = sources[lane].take(lane_steps)
             is_real = numbers != PADDING
-            numbers = np.where(is_real, numbers, numbers[:, :1]).ravel()  # a row that the step uses anyway
+            numbers = np.where(is_real, numbers, numbers[:, :1]).ravel()  # padding repeats the first row of its batch
             x[:lane_steps, lane] = plan.examples.x[numbers].reshape(lane_steps, rows, features)
             labels = plan.examples.y[numbers].reshape(lane_steps, rows)
             y[:lane_steps, lane] = labels
-            weights[:lane_steps, lane] = (
-                np.take(plan.class_weights, labels) * is_real if plan.class_weights else is_real
-            )
+            if plan.class_weights:
+                weights[:lane_steps, lane] = np.take(plan.class_weights, labels) * is_real
+            else:
+                weights[:lane_steps, lane] = is_real
             counts[:lane_steps, lane] = is_real.sum(axis=1)
         yield Chunk(x=x, y=y, weights=weights, counts=counts, active=np.count_nonzero(counts, axis=1).tolist())
         begin += steps
@@ -106,23 +123,26 @@ class _BatchRows:
         self._left = np.zeros((0, plan.rows), np.int64)
 
     def take(self, steps: int) -> Array:
+        """Return the next batches, with the shape (steps, rows). They may span several epochs."""
         parts = [self._left]
         count = len(self._left)
         while count < steps:
             parts.append(next(self._epochs))
             count += len(parts[-1])
-        whole = np.concatenate(parts) if parts[1:] else self._left
+        whole = np.concatenate(parts) if len(parts) > 1 else self._left
         self._left = whole[steps:]
         return whole[:steps]
 
 
 def _epochs(plan: BatchPlan) -> Iterator[Array]:
+    """Yield the padded row numbers of each epoch, with the shape (steps, rows)."""
     examples = len(plan.examples)
     steps = plan.epoch_steps
     padding = np.full(steps * plan.rows - examples, PADDING)
     epochs = epochs_of(plan.config, examples)
     if steps == 1:  # a full batch is not shuffled
-        yield from repeat(np.concatenate([np.arange(examples), padding])[None], epochs)
+        only_batch = np.concatenate([np.arange(examples), padding])
+        yield from repeat(only_batch[None], epochs)
         return
     generator = random_generator(plan.config.seed)
     for _ in range(epochs):
