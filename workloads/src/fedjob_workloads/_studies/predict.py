@@ -1,4 +1,8 @@
-"""Refuse `fedjob-client predict` and `export` for a study: its checkpoints only record the progress of its sums."""
+"""Refuse `fedjob-client predict` and `export` for a study: its checkpoints only record the progress of its sums.
+
+A *study* is a job with a formula, whose result is a report of estimates. A site's client asks `PREDICT` before it loads
+a job's model.
+"""
 
 from pathlib import Path
 from typing import Final

@@ -26,6 +26,7 @@ class StudyReport(WorkloadReport):
 
     @override
     def completed(self, report: Report, results: JobResults) -> Report:
+        """Add the study's result, from the record of the last round, to the content that all reports share."""
         for result in results.final.results or ():
             if isinstance(result, StudyResult):
                 settings = StudyParameters.model_validate(results.job.spec.strategy.parameters)
@@ -34,6 +35,7 @@ class StudyReport(WorkloadReport):
 
     @override
     def has_completed(self, report: Report) -> bool:
+        """Return whether a report is a study's: only `completed` gives it a fitted model."""
         return report.model is not None
 
     @override

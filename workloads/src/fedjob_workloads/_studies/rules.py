@@ -27,6 +27,7 @@ class StudyRules(Rules):
 
     @override
     def data_parameter_problems(self, parameters: Mapping[str, Any], /) -> Iterator[tuple[str, str]]:
+        """Yield each data parameter that does not go with a formula, and the reason."""
         return contradictions(parameters)
 
     @override

@@ -1,5 +1,6 @@
 """Add a study's two exchanges to the survey: they compare its subset, dates and computed terms between the sites.
 
+The *survey* compares the sites' columns before round 1, and a *statistic* is one such exchange outside the rounds.
 Operator and clients both load this part when they start.
 """
 

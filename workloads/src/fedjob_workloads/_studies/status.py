@@ -37,7 +37,7 @@ class StudyStatus(StatusRules):
             if isinstance(result, StudyResult):
                 lines += result.warnings
         if len(lines) > limit:
-            omitted = len(lines) - limit + 1
+            omitted = len(lines) - limit + 1  # the last place goes to the line that counts them
             lines[limit - 1 :] = [f"and {omitted} more, which `fedjob report` shows"]
         for line in lines[:limit]:
             yield JobWarning(reason=STUDY_WARNING, round=record.round, message=_with_names(job, line))
@@ -45,10 +45,11 @@ class StudyStatus(StatusRules):
     @override
     def attempt_failure(self, job: FederatedJob, failures: Sequence[FailedClient], /) -> tuple[Reason, str] | None:
         for failure in failures:
-            # Masks that do not cancel are no error of the study. The engine reports them as a broken seal.
-            if failure.reason == Reason.STRATEGY_FAILED and str(MasksError()) not in failure.message:
+            # If the masks of secure aggregation do not cancel, the study is not at fault. The engine handles that.
+            is_masks_error = str(MasksError()) in failure.message
+            if failure.reason == Reason.STRATEGY_FAILED and not is_masks_error:
                 return Reason.STRATEGY_FAILED, _with_names(job, failure.message)
-            if failure.reason in RAISED:
+            if failure.reason in RAISED:  # the client's code has raised an exception
                 return Reason.DATA_ERROR, _site_message(job, failure)
             if failure.reason == Reason.REFUSED_BY_SITE:
                 return Reason.REFUSED_BY_SITE, _site_message(job, failure)
@@ -67,7 +68,10 @@ def _with_names(job: FederatedJob, text: str) -> str:
 
 
 def _name_of(job: FederatedJob, client: int) -> str:
-    """Return the name of a site. Any index is accepted, since a cell of a table may look like a placeholder."""
+    """Return the name of a site, also for an index that no site has.
+
+    A message may quote a value from a table that happens to look like a placeholder, such as ``<site 99>``.
+    """
     if client in client_indices(job.status.layout):
         return site_name(job, client)
     return f"client {client}"

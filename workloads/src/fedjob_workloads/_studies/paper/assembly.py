@@ -3,6 +3,9 @@
 The order matters, because one part could reveal what another hides. Table 1 by arm comes first; an *arm* is a group
 of rows with one value of the column ``by``. The flow of rows, the table by site and the curves follow from what it
 shows, the estimates from both tables, and the sentences from all of them.
+
+A *small* count is above 0 and below ``min_count``. A *crude* estimate is from one variable alone. A column's *key* is
+its normalised name. ``baseline`` is Table 1 by arm, and ``table1`` is Table 1 by site.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -43,6 +46,7 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
     arm_variables = tuple(variable for variable in arms.variables if variable.name not in status_columns)
     site_variables = tuple(variable for variable in by_site if variable.name not in status_columns)
 
+    has_secure_aggregation = bool(report.omissions)
     fields = {
         "title": words.title,
         "time": words.time,
@@ -56,9 +60,9 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
         "rows": _row_counts(report.rows, flow),
         "table1": site_variables,
         "baseline": arms.model_copy(update={"variables": arm_variables}),
-        "omissions": omissions(words) if report.omissions else None,
-        "warnings": (*map(names.text, result.warnings), *_without_figures(report.warnings, tiny_sites)),
-        "notes": (*map(names.text, result.notes), *_ungrouped_rows(result, arms, min_count), *report.notes),
+        "omissions": omissions(words) if has_secure_aggregation else None,
+        "warnings": (*map(names.text, result.warnings), *_safe_survey_warnings(report.warnings, tiny_sites)),
+        "notes": (*map(names.text, result.notes), *_notes_on_rows_without_arm(result, arms, min_count), *report.notes),
         **_survival_fields(result, arms, names, min_count),
         **_estimate_fields(words, arms, by_site, min_count),
     }
@@ -84,7 +88,8 @@ def _fitted_model(words: Wording, flow: RowFlow) -> FittedModel:
     result = words.result
     settings = words.settings
     fields = set(FittedModel.model_fields)
-    if result.events and flow.events is None:  # the hidden number of events would follow from it
+    are_events_hidden = bool(result.events) and flow.events is None
+    if are_events_hidden:  # their number would follow from the deviance of the model without terms
         fields.remove("null_deviance")
     figures = result.regression.model_dump(include=fields, by_alias=False) if result.regression else {}
     return FittedModel(
@@ -99,6 +104,7 @@ def _fitted_model(words: Wording, flow: RowFlow) -> FittedModel:
 
 def _row_counts(surveyed: Sequence[Row], flow: RowFlow) -> tuple[Row, ...]:
     """Return the flow in the shape of the rows by site. Sites send the rows that they left out only as a sum."""
+    # The survey of the sites' files has seen only the analysed rows, and its first line counts them.
     analysed = surveyed[0].sites if surveyed else {}
     unknown = dict.fromkeys(analysed, Cell())
     return (
@@ -140,9 +146,9 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
 
     # Without covariates, a site's estimate and its error follow from its counts of arms and outcomes.
     has_covariates = any(node.columns - {by} for term in words.formula.terms for node in term)
-    is_outcome_counted = bool(result.other_levels) and not words.time
+    has_categorical_outcome = bool(result.other_levels) and not words.is_survival
     without_effect: set[str] = set()
-    if is_outcome_counted and not has_covariates:
+    if has_categorical_outcome and not has_covariates:
         without_effect = with_hidden_outcome | hidden_sites.get(by, set())
 
     return {
@@ -175,7 +181,7 @@ def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
     return sizes
 
 
-def _without_figures(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list[str]:
+def _safe_survey_warnings(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list[str]:
     """Replace the survey's warnings that describe the values of a site with few rows."""
     kept = list(warnings)
     affected = []
@@ -189,7 +195,7 @@ def _without_figures(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list
     return kept
 
 
-def _ungrouped_rows(result: StudyResult, arms: ArmTable, min_count: int) -> Iterator[str]:
+def _notes_on_rows_without_arm(result: StudyResult, arms: ArmTable, min_count: int) -> Iterator[str]:
     baseline = result.baseline or TableOne()
     ungrouped = result.flow.analysed - sum(group.rows for group in baseline.groups)
     if not arms.by or not ungrouped:

@@ -3,6 +3,8 @@
 An *arm* is a group of rows with one value of the column ``by``. A count is *small* if it is above 0 and below
 ``min_count``. Further cells are hidden with it, so that no total reveals it. Rows that have no arm are protected like
 one more arm, since the total less the arms gives them.
+
+A *line* is a row of the table, such as one level of a variable. ``described`` is a variable with its true figures.
 """
 
 import math
@@ -45,8 +47,9 @@ def arm_table(result: StudyResult, by: str | None, names: Names, min_count: int)
         variable = arms.variable(described, names)
         if events and described.role == "Outcome":
             repeats_events = described.variable == result.outcome.variable and len(described.levels) <= 2
-            # The events less the levels that are shown would give the hidden ones.
-            if repeats_events or any(map(has_hidden, variable.levels)):
+            # The line of events less the levels that are shown would give the hidden levels.
+            has_hidden_level = any(map(has_hidden, variable.levels))
+            if repeats_events or has_hidden_level:
                 continue
         variables.append(variable)
     by_name = names.variable(by) if by else by
@@ -147,14 +150,16 @@ class _Arms:
 
     def _count_rows(self, lines: Sequence[_Counts]) -> list[ArmRow]:
         """Hide the small cells of lines that add up to all rows."""
-        table = [[*line.by_arm, line.total - sum(line.by_arm)] for line in lines]  # the last column has no arm
+        # The last column counts the rows without an arm.
+        table = [[*line.by_arm, line.total - sum(line.by_arm)] for line in lines]
         hidden = hidden_cells(table, self._min_count)
         totals = suppressed([line.total for line in lines], self._min_count)
         rows = []
         for row, line in enumerate(lines):
             groups = dict.fromkeys(self._sizes, HIDDEN_CELL)
+            is_withheld = not line.by_arm
             for column, (arm, size) in enumerate(self._sizes.items()):
-                if line.by_arm and (row, column) not in hidden:
+                if not is_withheld and (row, column) not in hidden:
                     groups[arm] = count_cell(line.by_arm[column], size)
             rows.append(ArmRow(name=line.name, groups=groups, overall=count_cell(totals[row], self._total)))
         return rows
@@ -174,14 +179,19 @@ class _Arms:
                 value_counts[arm] = rows
         # The overall mean and those of all other arms would reveal a single hidden one.
         sensitive = [arm for arm in value_counts if cells[arm] == HIDDEN_CELL]
-        if is_small(present.total - sum(present.by_arm), self._min_count):
+        values_without_arm = present.total - sum(present.by_arm)
+        if is_small(values_without_arm, self._min_count):
             sensitive.append(_NO_ARM)
-        hidden = with_cover(sensitive, value_counts)
+        hidden = with_cover(sensitive, value_counts)  # adds the smallest other arm
         groups = {arm: HIDDEN_CELL if arm in hidden else cell for arm, cell in cells.items()}
         return ArmRow(name="mean (SD)", groups=groups, overall=overall, decimals=decimals)
 
     def _number_cell(self, summary: Summary, rows: int, decimals: int, *, is_coarse: bool) -> ArmCell:
-        """Round the figures of one arm. Exact quartiles hint at the number of rows; ``is_coarse`` if that is hidden."""
+        """Round the figures of one arm.
+
+        A quartile such as 52.25 lies between two values, at a point that depends on the number of rows. So if that
+        number is hidden, ``is_coarse`` rounds the quartiles too.
+        """
         mean = summary.mean
         deviation = summary.standard_deviation
         if mean is None or deviation is None or tells_small_count(rows, mean, deviation, self._min_count):

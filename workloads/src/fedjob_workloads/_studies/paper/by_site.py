@@ -3,6 +3,9 @@
 The table by site comes from the survey, in which a site may withhold its small counts (those below ``min_count``). The
 table by arm comes from the study's sums, whose totals are true. A true total less the sites that are shown would give
 the withheld count. So the table by site gets the true totals, and hides further sites until no such difference is left.
+
+An *arm* is a group of rows with one value of the column ``by``. The *survey* is each site's summary of its columns
+before round 1. A site is a *cover* if it is hidden only so that subtraction does not reveal another.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -23,7 +26,8 @@ def site_table(
 ) -> Iterator[Variable]:
     """Yield the variables of the survey, in the order of the table by arm; ``sizes`` are the rows by site."""
     min_count = report.min_cell
-    with_true_totals = {variable.name: variable for variable in (*_implied(arms, result, names), *arms.variables)}
+    implied = _variables_with_implied_totals(arms, result, names)
+    with_true_totals = {variable.name: variable for variable in (*implied, *arms.variables)}
     listed = [arms.by, *(variable.name for variable in arms.variables)]
     order = {name: index for index, name in enumerate(listed)}
     for surveyed in sorted(report.table1, key=lambda variable: order.get(variable.name, len(order))):
@@ -66,7 +70,7 @@ def _sites_with_revealing_mean(column: BySite, min_count: int) -> set[str]:
     return sites
 
 
-def _implied(arms: ArmTable, result: StudyResult, names: Names) -> Iterator[ArmVariable]:
+def _variables_with_implied_totals(arms: ArmTable, result: StudyResult, names: Names) -> Iterator[ArmVariable]:
     """Yield the columns whose totals follow from the sizes of the arms, and from the events."""
     total = result.flow.analysed
 
@@ -83,11 +87,10 @@ def _implied(arms: ArmTable, result: StudyResult, names: Names) -> Iterator[ArmV
     has_two_levels = len(result.events) == len(result.other_levels) == 1
     if arms.events and outcome and has_two_levels:
         events = arms.events.overall.count
-        others = total - events if events else events
-        levels = (
-            line(names.level(outcome, result.events[0]), events),
-            line(names.level(outcome, result.other_levels[0]), others),
-        )
+        others = total - events if events else events  # a hidden count of events hides the other level too
+        (event_level,) = result.events
+        (other_level,) = result.other_levels
+        levels = (line(names.level(outcome, event_level), events), line(names.level(outcome, other_level), others))
         yield ArmVariable(name=names.variable(outcome), role="", levels=levels, missing=line("missing", 0))
 
 
@@ -107,7 +110,8 @@ def _reconciled(
         rows = [_without_sites(row, [site]) for row in rows]
     *figures, missing = rows
     if variable.numbers:
-        return variable.model_copy(update={"numbers": figures[0], "missing": missing})
+        (means,) = figures
+        return variable.model_copy(update={"numbers": means, "missing": missing})
     return variable.model_copy(update={"levels": tuple(figures), "missing": missing})
 
 
@@ -145,7 +149,8 @@ def _is_exposed(row: Row, sites_with_values: Collection[str], min_count: int) ->
     """Return whether the total less the cells that are shown is a single hidden cell, or a small count."""
     total = row.overall
     hidden = [site for site, cell in row.sites.items() if cell.is_hidden and site in sites_with_values]
-    if not hidden or total.is_hidden or total.is_partial or total.count == 0:
+    total_reveals_nothing = total.is_hidden or total.is_partial or total.count == 0
+    if not hidden or total_reveals_nothing:
         return False
     shown_rows = sum(cell.count or 0 for cell in row.sites.values())
     hidden_rows = (total.count or 0) - shown_rows

@@ -1,6 +1,9 @@
 """Write the footnotes below a study's table of estimates, which keep a reader from misreading them.
 
 A term consists of *parts*, each a variable with perhaps a level: one for a main effect, several for an interaction.
+
+A *crude* estimate is from one term alone, and an *adjusted* one from the whole formula. A level is compared with its
+variable's *reference* level. ``words`` has the study's formula and result, and the phrases for them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -40,6 +43,7 @@ def _interactions(words: Wording) -> Iterator[str]:
     clauses = []
     for variable in main_effects:
         partners = _partners(variable, interactions)
+        # A number has no level, and its reference is 0. A level may lack a reference, as without an intercept.
         have_references = all(part.level is None or part.reference for part in partners)
         if partners and have_references:
             condition = " and ".join(_at_reference(part, words.names) for part in partners)

@@ -2,6 +2,8 @@
 
 A curve comes with numbers at risk and events. At time 0, the number at risk is the size of the arm, and the events add
 up to its total. So each is left out wherever the table hides that figure.
+
+An *arm* is a group of rows with one value of the column ``by``. ``min_count`` is the smallest count that is shown.
 """
 
 from collections.abc import Iterator
@@ -24,7 +26,8 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: i
     by = name_key(arms.by or "")
     for curve in survival.curves:
         name = ALL if curve.group is None else names.level(by, curve.group)
-        if true_sizes.get(curve.group, result.flow.analysed) < min_count:
+        rows = true_sizes.get(curve.group, result.flow.analysed)
+        if rows < min_count:
             yield GroupSurvival(group=name)
             continue
         is_size_shown = _shown_count(arms.rows, name) is not None
@@ -49,6 +52,7 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: i
 
 
 def _shown_count(row: ArmRow | None, arm: str) -> int | None:
+    """Return an arm's count in a line of the table, or the total for `ALL`; ``None`` if it is hidden."""
     if row is None:
         return None
     return row.groups.get(arm, row.overall).count

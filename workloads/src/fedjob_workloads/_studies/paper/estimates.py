@@ -13,6 +13,7 @@ from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
 from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_result import Coefficient as StoredCoefficient
 from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
@@ -31,6 +32,7 @@ def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coeffici
         reference = main_effect.reference
         contrast = names.contrast(parts[0])
     else:
+        # An interaction names just the levels, as in "b and female". A number has none, and gives "per unit".
         contrast = " and ".join(names.spelt(part).level or names.contrast(part) for part in parts)
     column = ":".join(names.shown(part.variable) for part in parts)
     return Coefficient(
@@ -72,11 +74,14 @@ def crude_estimates(
     """
     if result.regression is None:
         return
-    main_effects = [term for term in result.regression.coefficients if term.crude]
-    for variable in dict.fromkeys(term.parts[0].variable for term in main_effects):
-        terms = [term for term in main_effects if term.parts[0].variable == variable]
+    terms_by_variable: dict[str, list[StoredCoefficient]] = {}
+    for term in result.regression.coefficients:
+        if term.crude:  # only a main effect has one, so the term has a single part
+            terms_by_variable.setdefault(term.parts[0].variable, []).append(term)
+    for variable, terms in terms_by_variable.items():
         effects = {term.parts[0]: term.crude for term in terms if term.crude}
-        key = terms[0].parts[0].column or variable
+        first_part = next(iter(effects))
+        key = first_part.column or variable
         is_revealing = key in hidden or _has_small_cell(result, effects, sizes.get(key, {}), min_count)
         is_shown_as_adjusted = all(term.crude == term.adjusted for term in terms)
         if is_revealing and not is_shown_as_adjusted:
@@ -93,10 +98,11 @@ def _has_small_cell(
         return True
     is_number = next(iter(effects)).level is None
     is_continuous = is_number and len(sizes) != 2
-    if not result.events or result.model == COX or is_continuous:
+    has_binary_outcome = bool(result.events) and result.model != COX
+    if not has_binary_outcome or is_continuous:
         return False
 
-    shifts = {}
+    shifts = {}  # by level: how far its linear predictor lies above that of the reference
     for part, effect in effects.items():
         if effect.estimate is not None:
             level = part.level or list(sizes)[1]  # the coefficient of a yes-or-no number belongs to its second value
@@ -141,13 +147,19 @@ def _risk(model: str, predictor: float) -> float:
 
 
 def site_effects(stored: Heterogeneity, names: Names, hidden: Collection[str]) -> SiteEffects:
-    """Return the estimates of one term by site. Means and test leave out the ``hidden`` sites, or would reveal them."""
+    """Return the estimates of one term by site.
+
+    If a site is ``hidden``, the pooled means and their test are computed again without it. Otherwise its estimate would
+    follow from them and from the other sites.
+    """
     parts = stored.parts
     sites = []
     for site in stored.sites:
-        must_hide = names.site(site.client) in hidden and not site.effect.reason
+        has_estimate = not site.effect.reason
+        must_hide = names.site(site.client) in hidden and has_estimate
         sites.append(SiteEffect(client=site.client, effect=_HIDDEN_EFFECT) if must_hide else site)
-    shown = stored if sites == list(stored.sites) else meta_analysis(parts, sites)
+    is_unchanged = sites == list(stored.sites)
+    shown = stored if is_unchanged else meta_analysis(parts, sites)
     term = names.term(parts)
     return SiteEffects(
         term=term,

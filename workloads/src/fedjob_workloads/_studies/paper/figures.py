@@ -33,7 +33,8 @@ def study_figures(report: Report) -> Iterator[Figure]:
 
 def _is_adjustment(term: Coefficient) -> bool:
     """Return whether a term is a site or a function of a spline. These would crowd out the others in a plot."""
-    return term.is_spline or SITE in str(term.column).split(":")
+    variables = str(term.column).split(":")  # an interaction has several
+    return term.is_spline or SITE in variables
 
 
 def _effects_by_site(report: Report) -> Iterator[Figure]:
@@ -45,11 +46,11 @@ def _effects_by_site(report: Report) -> Iterator[Figure]:
         if effects.random:
             means.append(("Random effects", effects.random))
         if sites:
-            yield f"sites-{number}", forest_plot(report, "Site", sites + means, len(means))
+            yield f"sites-{number}", forest_plot(report, "Site", sites + means, means=len(means))
 
 
 def _kaplan_meier(curves: Sequence[GroupSurvival], draw: Any) -> str:
-    ticks = [at_risk.time for at_risk in curves[0].at_risk]
+    ticks = [at_risk.time for at_risk in curves[0].at_risk]  # all curves have the same
     event_times = [point.time for curve in curves for point in curve.points]
     times = [0.0, *ticks, *event_times]
     scale = Scale((min(times), max(times) or 1.0))
@@ -57,13 +58,14 @@ def _kaplan_meier(curves: Sequence[GroupSurvival], draw: Any) -> str:
     for curve in curves:
         points = _extended(curve)
         line = _corners(points, "survival", scale)
+        # The outline of the confidence band runs out along its upper limit, and back along the lower.
         band = _corners(points, "high", scale) + _corners(points, "low", scale)[::-1]
         shapes.append((curve, " ".join(line), " ".join(band)))
     return str(draw.survival(shapes, scale, ticks, _CURVE_WIDTH, _CURVE_HEIGHT))
 
 
 def _extended(curve: GroupSurvival) -> list[CurvePoint]:
-    """Continue a curve level up to the last time at which some rows are known to be at risk."""
+    """Continue a curve horizontally to the last time at which some rows are known to be at risk."""
     last = curve.points[-1] if curve.points else CurvePoint(time=0, survival=1)
     times_at_risk = [at_risk.time for at_risk in curve.at_risk if at_risk.count]
     end = max([last.time, *times_at_risk])
@@ -72,7 +74,7 @@ def _extended(curve: GroupSurvival) -> list[CurvePoint]:
 
 def _corners(points: Sequence[CurvePoint], field: Literal["survival", "low", "high"], scale: Scale) -> list[str]:
     """Return the distinct corners of a step function. Where a point has no interval, its estimate stands in."""
-    corners = ["0,0"]
+    corners = ["0,0"]  # the top left, where survival is 1
     y = 0.0
     for point in points:
         probability = getattr(point, field)

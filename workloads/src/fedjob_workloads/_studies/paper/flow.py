@@ -36,6 +36,6 @@ def _missing_by_variable(flow: Flow, names: Names, min_count: int) -> dict[str, 
         del shown[smallest]
 
     titles = {variable: names.shown(variable) for variable in flow.missing}
-    if len(set(titles.values())) < len(titles):
+    if len(set(titles.values())) < len(titles):  # arm and factor(arm) would both be called arm
         titles = {variable: names.variable(variable) for variable in flow.missing}
     return {title: shown.get(variable) for variable, title in titles.items()}

@@ -2,6 +2,8 @@
 
 The stages stand one below the other on a *trunk*. The rows that leave after a stage are in a box to its right, and the
 arms branch off at the bottom. Lengths are in pixels from the top left. A hidden count is shown as its possible range.
+
+The box of the rows that leave is a *loss*. An *arm* is a group of rows with one value of the column ``by``.
 """
 
 from collections.abc import Iterator, Sequence
@@ -74,8 +76,9 @@ def flowchart(report: Report, flow: RowFlow) -> Flowchart:
         loss_bottom = chart.add_box(_LOSS_MIDDLE, loss_top, _LOSS_WIDTH, loss)
         chart.height = loss_bottom + _SPACING
         branch = (loss_top + loss_bottom) // 2
-        chart.arrows.append(Arrow(_TRUNK, stage_bottom, _TRUNK, chart.height))
-        chart.arrows.append(Arrow(_TRUNK, branch, _LOSS_MIDDLE - _LOSS_WIDTH // 2, branch))
+        loss_left = _LOSS_MIDDLE - _LOSS_WIDTH // 2
+        chart.arrows.append(Arrow(x=_TRUNK, y=stage_bottom, to_x=_TRUNK, to_y=chart.height))
+        chart.arrows.append(Arrow(x=_TRUNK, y=branch, to_x=loss_left, to_y=branch))
 
     analysed = [f"Analysed: {flow.analysed:,}"]
     if flow.events is not None:
@@ -98,7 +101,7 @@ def _add_arms(chart: Flowchart, table: ArmTable) -> None:
         half_steps = 2 * index + 1 - len(arms)  # from the trunk: -2, 0 and 2 for three arms
         middle = _TRUNK + distance * half_steps // 2
         chart.add_box(middle, top, distance - _SPACING, texts)
-        chart.arrows.append(Arrow(_TRUNK, trunk_end, middle, top))
+        chart.arrows.append(Arrow(x=_TRUNK, y=trunk_end, to_x=middle, to_y=top))
 
 
 def _stages(report: Report, flow: RowFlow) -> Iterator[tuple[str, list[str]]]:
@@ -106,10 +109,13 @@ def _stages(report: Report, flow: RowFlow) -> Iterator[tuple[str, list[str]]]:
 
     def total(*counts: int | None) -> str:
         shown = sum(filter(None, counts))
-        hidden = counts.count(None)  # each is from 1 to just below the limit
+        hidden = counts.count(None)
         if not hidden:
             return f"{shown:,}"
-        return f"{shown + hidden:,} to {shown + hidden * (report.min_cell - 1):,}"
+        # Each hidden count is from 1 to min_cell - 1.
+        fewest = shown + hidden
+        most = shown + hidden * (report.min_cell - 1)
+        return f"{fewest:,} to {most:,}"
 
     stage = f"Rows in the files: {total(flow.analysed, flow.incomplete, flow.outside_subset)}"
     if report.model and report.model.subset:

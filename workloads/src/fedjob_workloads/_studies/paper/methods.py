@@ -2,6 +2,9 @@
 
 It is written last, from the finished report: each sentence appears only if the report has what it describes, and takes
 its counts from there, so that it reveals none that the tables hide.
+
+``words`` has the study's settings, formula and true result, and the phrases for them. In the report, ``None`` is a
+hidden count, and ``min_cell`` is the smallest that is shown.
 """
 
 from collections.abc import Iterator
@@ -28,10 +31,10 @@ def methods(words: Wording, report: Report) -> str:
 
 def omissions(words: Wording) -> tuple[str, ...]:
     """Return the sentences on how secure aggregation affects the report."""
-    return ("With secure aggregation, there is no table of characteristics by site.", *_unmasked(words))
+    return ("With secure aggregation, there is no table of characteristics by site.", *_limits_of_masks(words))
 
 
-def _unmasked(words: Wording) -> Iterator[str]:
+def _limits_of_masks(words: Wording) -> Iterator[str]:
     has_site_term = any(node.is_constant(SITE) for term in words.formula.terms for node in term)
     if has_site_term or words.result.heterogeneity:
         yield "The study asked for effects of single sites, which masks do not hide."
@@ -56,14 +59,14 @@ def _rows(words: Wording, report: Report) -> Iterator[str]:
 def _outcome(words: Wording, report: Report) -> str:
     other_levels = words.result.other_levels
     events = f" ({report.flow.events:,} events)" if report.flow and report.flow.events else ""
-    if words.time:
+    if words.is_survival:
         entry = f", with entry at {words.name_of(words.formula.start)}" if words.formula.start else ""
         return f"The outcome was the time ({words.time}{entry}) to {words.event}{events}; other times were censored."
     if words.event and words.result.outcome.column:
         return f"The event was {words.event}{events}, as opposed to {words.outcome_values(other_levels, ' or ')}."
     if words.event:
         return f"The event was {words.event}{events}."
-    if other_levels:
+    if other_levels:  # levels without an event are those of an ordinal outcome
         return f"The outcome was {words.outcome}, ordered as {words.outcome_values(other_levels, ' < ')}."
     return f"The outcome was {words.outcome}."
 
@@ -91,23 +94,24 @@ def _table_one(report: Report) -> Iterator[str]:
 def _fit(words: Wording) -> Iterator[str]:
     formula = words.formula
     settings = words.settings
-    if words.time and not formula.terms:
+    if words.is_survival and not formula.terms:
         yield f"The formula {settings.formula.text} has no covariates."
         return
     yield f"{words.model} was fitted by {_estimator(words)}; in R's notation, the model was {settings.formula.text}."
-    if settings.has_dot:
+    if settings.has_dot:  # as in "ill ~ .", which does not name the terms
         terms = [":".join(map(words.name_of, term)) for term in formula.terms]
         yield f"Its terms were {', '.join(terms)}."
     if formula.strata:
         yield f"The baseline hazard was stratified by {' and '.join(map(words.name_of, formula.strata))}."
-    if any(len(term) == 1 and term[0].is_constant(SITE) for term in formula.terms):
+    main_effects = [term[0] for term in formula.terms if len(term) == 1]
+    if any(variable.is_constant(SITE) for variable in main_effects):
         yield "The site (.site) was a fixed effect."
     if settings.time_grid:
         yield f"Wherever sites added sums by time, times were rounded up to multiples of {settings.time_grid:g}."
 
 
 def _estimator(words: Wording) -> str:
-    if words.time:
+    if words.is_survival:
         return "maximum partial likelihood, with Efron's method for ties"
     is_linear = model_traits(words.result.model).has_dispersion
     if not words.formula.has_random_intercept:
@@ -153,6 +157,7 @@ def _further_analyses(words: Wording, report: Report) -> Iterator[str]:
 def _software(words: Wording, report: Report) -> Iterator[str]:
     yield f"The analysis used fedjob {words.result.version}, which fits the pooled model from the sites' sums."
     yield from protection(words.job_results)
-    if report.omissions:
-        yield from _unmasked(words)
+    has_secure_aggregation = bool(report.omissions)
+    if has_secure_aggregation:
+        yield from _limits_of_masks(words)
     yield f"The tables omit counts below {report.min_cell}, and the cells that would reveal them."

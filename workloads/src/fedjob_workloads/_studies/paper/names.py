@@ -33,14 +33,17 @@ class Names:
         self.columns = by_column(survey.sites)
         """The sites' summaries of each column, by its key."""
         self._job = job_results.job
-        named_sites = survey.sites if survey.basis is None else ()  # a survey of totals names no site
+        has_only_totals = survey.basis is not None  # as under secure aggregation; such a survey names no site
+        named_sites = () if has_only_totals else survey.sites
         self._sites = {site.client: site.name for site in named_sites}
         self._worded_columns = {
             described.column for described in characteristics if described.column and described.levels == ("no", "yes")
         }
         """The keys of the columns whose files say "no" and "yes" in place of 0 and 1."""
         self._factors = self._factor_names(parts)
+        """The column's name for each label such as ``factor(arm)``."""
         self._term_names = {term_name([part]): self.term([part]) for part in parts if part.level is not None}
+        """The spelling of each term with a level, such as ``Arm=Placebo`` for ``arm=placebo``."""
 
     def site(self, client: int) -> str:
         """Return the name of a client's site."""
@@ -51,7 +54,8 @@ class Names:
         if self._term_names:
             longest_first = sorted(self._term_names, key=len, reverse=True)
             any_term = "|".join(map(re.escape, longest_first))
-            line = re.sub(rf"(?<![\w.])(?:{any_term})(?!\w)", lambda match: self._term_names[match[0]], line)
+            whole_term = rf"(?<![\w.])(?:{any_term})(?!\w)"  # not within a longer name
+            line = re.sub(whole_term, lambda match: self._term_names[match[0]], line)
         return with_site_names(line, self.site)
 
     def variable(self, label: str) -> str:
@@ -64,7 +68,7 @@ class Names:
         return self._factors.get(label) or self.variable(label)
 
     def test(self, test: HypothesisTest) -> HypothesisTest:
-        """Return the test of a term with `shown` names."""
+        """Return the test of a term, named ``arm:age`` in place of ``factor(arm):age``."""
         name = f":{test.name}:"  # so that each variable of an interaction stands between colons
         for label, column in self._factors.items():
             name = name.replace(f":{label}:", f":{column}:")
@@ -84,7 +88,7 @@ class Names:
         return factors
 
     def level(self, column: str | None, key: str) -> str:
-        """Return a value of a column, of an expression, or of ``.site``."""
+        """Spell a value for readers. ``column`` is ``None`` for an expression, and for the site as a variable."""
         summaries = self.columns.get(column or "", {})
         if is_categorical(summaries):
             return spelling(summaries, key)
@@ -101,7 +105,8 @@ class Names:
         part = self.spelt(part)
         if part.level is not None:
             return part.level if part.reference is None else f"{part.level} vs {part.reference}"
-        if has_levels(self.columns.get(part.column or "", {})):
+        is_yes_or_no = has_levels(self.columns.get(part.column or "", {}))
+        if is_yes_or_no:
             return f"{self.level(part.column, YES)} vs {self.level(part.column, NO)}"
         return f"function {part.basis}" if part.basis else "per unit"
 

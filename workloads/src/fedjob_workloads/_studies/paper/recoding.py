@@ -18,6 +18,7 @@ _LIMITS: Final = {
     "Zero": "zero",
     "Missing": "missing",
 }
+"""The ways to replace a laboratory value such as "<5", which lies beyond a limit of detection."""
 _RULES: Final = {
     "from": "read from the column {}",
     "missing": "{} taken as missing",
@@ -37,12 +38,14 @@ def recoding(job: FederatedJob) -> Iterator[str]:
     groups = job.spec.client_groups
     sites_by_clause: dict[str, list[str]] = {}
     for group in groups:
-        for clause in _clauses(united_parameters(job.spec.data, group.data or DataOverride())):
+        parameters = united_parameters(job.spec.data, group.data or DataOverride())  # the job's, and the group's own
+        for clause in _clauses(parameters):
             sites_by_clause.setdefault(clause, []).append(group.name)
     for clause, sites in sites_by_clause.items():
         where = "all sites" if len(sites) == len(groups) else ", ".join(sites)
         yield f"At {where}, {clause}."
-    if any(group.external is not None for group in groups):
+    has_sites_with_own_policy = any(group.external is not None for group in groups)
+    if has_sites_with_own_policy:
         yield "Any recoding in a site's own policy is not listed here."
 
 
@@ -59,7 +62,7 @@ def _steps(rule: Mapping[str, Any]) -> Iterator[str]:
     """Describe each setting in the rule of one column."""
     for key, phrase in _RULES.items():
         value = rule.get(key)
-        is_zero_missing = key == "missing" and value == 0
+        is_zero_missing = key == "missing" and value == 0  # "missing: 0" is a setting, although it is falsy
         if not value and not is_zero_missing:
             continue
         if key in ("below", "above"):

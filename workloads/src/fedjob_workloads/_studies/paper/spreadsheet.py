@@ -2,18 +2,20 @@
 
 Each line has one figure, in the columns section, name, level, site, measure and value. In Table 1 by arm, whose
 sections begin with ``baseline``, the arm stands in the place of the site.
+
+An *arm* is a group of rows with one value of the column ``by``. `field_lines` gives a line for each figure of a record.
 """
 
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from fedjob_operator._report.csv_lines import Line, cell_lines, field_lines, text_line
+from fedjob_operator._report.csv_lines import Line, cell_lines, field_lines, measure_lines, text_line
 from fedjob_operator._report.document import ArmRow, Report
 from fedjob_operator._report.workload import CsvSection
 
 
 def study_lines(report: Report) -> dict[CsvSection, Iterable[Line]]:
-    """Return the lines by the common section that they follow."""
+    """Return a study's lines. Each key names the section of every job's file after which they are inserted."""
     analyses = (_model_and_flow, _table_by_arm, _tests, _site_effects, _survival)
     return {
         "coefficients": _further_estimates(report),
@@ -35,10 +37,8 @@ def _model_and_flow(report: Report) -> Iterator[Line]:
     yield from field_lines(report.model, "model", report.model.name)
     yield from field_lines(report.flow, "flow", report.job)
     for variable, rows in report.flow.missing.items():
-        if rows is None:
-            yield "flow", variable, "", "", "isHidden", True
-        else:
-            yield "flow", variable, "", "", "missing", rows
+        measures = {"isHidden": True} if rows is None else {"missing": rows}
+        yield from measure_lines(measures, "flow", variable)
 
 
 def _table_by_arm(report: Report) -> Iterator[Line]:
@@ -73,15 +73,15 @@ def _site_effects(report: Report) -> Iterator[Line]:
         for site, effect in effects.sites.items():
             yield from field_lines(effect, "siteEffects", effects.term, site=site)
         if effects.common:
-            yield from field_lines(effects.common, "siteEffects", effects.term, "common")
+            yield from field_lines(effects.common, "siteEffects", effects.term, level="common")
         if effects.random:
-            yield from field_lines(effects.random, "siteEffects", effects.term, "random")
+            yield from field_lines(effects.random, "siteEffects", effects.term, level="random")
 
 
 def _survival(report: Report) -> Iterator[Line]:
     for curve in report.survival:
         yield from field_lines(curve, "survival", curve.group)
         for number, point in enumerate(curve.points, 1):
-            yield from field_lines(point, "survival", curve.group, str(number))
+            yield from field_lines(point, "survival", curve.group, level=str(number))
         for number, at_risk in enumerate(curve.at_risk, 1):
-            yield from field_lines(at_risk, "atRisk", curve.group, str(number))
+            yield from field_lines(at_risk, "atRisk", curve.group, level=str(number))

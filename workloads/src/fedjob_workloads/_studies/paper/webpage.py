@@ -1,4 +1,8 @@
-"""Give a study's report its web page: ``templates/study.html``, which lists the sections, and the values they use."""
+"""Give a study's report its web page: ``templates/study.html``, which lists the sections, and the values they use.
+
+`fedjob report` renders the page. The table of estimates shows each term's *crude* estimate, from that term alone,
+beside the one from the whole formula.
+"""
 
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.templating import templates

@@ -1,4 +1,8 @@
-"""Name a study's model, outcome and effects in words, for the title, the tables and the methods of its report."""
+"""Name a study's model, outcome and effects in words, for the title, the tables and the methods of its report.
+
+`Wording` joins the manifest's ``settings``, the aggregator's stored ``result``, and the ``names`` that spell its
+columns and values as the sites' files do. A *key* is such a name in normalised spelling.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -32,7 +36,7 @@ class Wording:
     @property
     def title(self) -> str:
         """The title of the report, such as "Logistic regression of died = yes"."""
-        if not self.time:
+        if not self.is_survival:
             return f"{self.model} of {self.event or self.outcome}"
         if self.formula.terms:
             return f"{self.model} of the time to {self.event}"
@@ -58,6 +62,11 @@ class Wording:
         values = self.outcome_values(self.result.events, " or ")
         is_condition = values == "TRUE" and not self.result.outcome.column  # such as status == 2
         return self.outcome if is_condition else f"{self.outcome} = {values}"
+
+    @property
+    def is_survival(self) -> bool:
+        """True if the outcome is the time to an event."""
+        return bool(self.time)
 
     @property
     def time(self) -> str:

@@ -10,6 +10,9 @@ so the first step leads to 1. The steps end at log 3, where the information is 7
 
 A subclass of `Likelihood` supplies the sums, `NewtonFit` takes the steps, and `Estimates` is the result. A parameter
 has no estimate if it is *aliased*, following from earlier ones, or *separated*, with its maximum at infinity.
+
+A fit is a *task*, whose *memory* of named arrays lasts from round to round. Its *design* lists the model's columns,
+which are standardised. A step's *gain* is the decrease of the deviance that it should bring.
 """
 
 import math
@@ -109,8 +112,8 @@ class Estimates:
     covariance: Floats
     reasons: Mapping[int, str] = field(default_factory=dict)
     """Why a parameter has no estimate, by its position."""
-    absorbs: Sequence[float] = ()
-    """For each parameter, the number of aliased ones whose effects it includes."""
+    aliased_dependents: Sequence[float] = ()
+    """For each parameter, the number of aliased ones that follow from it. Its estimate includes their effects."""
     deviance: float
     rank: int
     """The number of parameters that are not aliased."""
@@ -132,6 +135,11 @@ class Estimates:
         return Effect(estimate=self.values[position], standard_error=error, degrees_of_freedom=self.degrees_of_freedom)
 
 
+def has_converged(memory: Memory) -> bool:
+    """Return whether the steps of a `NewtonFit` have reached the maximum, given its memory."""
+    return "covariance" in memory
+
+
 class Estimator(Task):
     """A task that fits a model."""
 
@@ -149,8 +157,9 @@ class NewtonFit(Estimator):
     - ``directions``, ``causes``: the parameters that are not aliased, as `basis_of` finds them at the start.
     - ``at``: the parameters of the next evaluation.
     - ``accepted``, ``loss``, ``gain``: the last parameters that lowered the loss, that loss, and their step's gain.
-    - ``estimate``, ``covariance``, ``flat``: the result, once the steps have converged.
-    - ``variance``, ``clusters``: the middle of the sandwich for robust errors.
+    - ``estimate``, ``covariance``: the result, once the steps have converged.
+    - ``flat``: the directions in which the maximum is at infinity.
+    - ``variance``, ``clusters``: for robust errors, which come from the *sandwich* covariance @ variance @ covariance.
     """
 
     likelihood: Likelihood
@@ -158,12 +167,12 @@ class NewtonFit(Estimator):
     """The number of analysed rows of all sites."""
     is_robust: bool = False
     """Take a further round for the sandwich (White, Econometrica 50, 1982), by cluster if the frame has them."""
-    absorbed: int = 0
+    site_parameters: int = 0
     """The number of parameters that sites fit for themselves, which cost degrees of freedom too."""
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        if "covariance" not in memory:
+        if not has_converged(memory):
             return self.likelihood.ask(self._parameters(memory), within(memory, "interim"))
         return {
             "variance": Sum(memory["covariance"].shape, about="the products of the scores of rows or clusters"),
@@ -174,7 +183,7 @@ class NewtonFit(Estimator):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         parameters = self._parameters(memory)
         interim = within(memory, "interim")
-        if "covariance" not in memory:
+        if not has_converged(memory):
             return self.likelihood.contribute(parameters, interim, frame)
         blocks = self.likelihood.scores(parameters, interim, frame)
         if frame.clusters is None:
@@ -186,7 +195,7 @@ class NewtonFit(Estimator):
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        if "covariance" in memory:  # this was the round of the sandwich
+        if has_converged(memory):  # this was the round of the sandwich
             return {**memory, **totals, DONE: 1}
         parameters = self._parameters(memory)
         interim = within(memory, "interim")
@@ -196,11 +205,12 @@ class NewtonFit(Estimator):
             return after | prefixed("interim", evaluation)
 
         after["steps"] = after.get("steps", 0) + 1
-        if "directions" not in after:
+        is_first_evaluation = "directions" not in after
+        if is_first_evaluation:
             after |= basis_of(evaluation.information, self.rows)._asdict()
         after |= self._step(after, parameters, evaluation)
-        if "covariance" in after:
-            after |= prefixed("interim", interim)
+        if has_converged(after):
+            after |= prefixed("interim", interim)  # the round of the sandwich needs them
             is_done = not self.is_robust
         else:
             is_done = after["steps"] >= MAX_STEPS
@@ -215,15 +225,15 @@ class NewtonFit(Estimator):
         is_first = "loss" not in memory
         if not is_first and not is_least_squares:
             rounding = 1e-10 * (self.rows + abs(memory["loss"]))
-            if loss > memory["loss"] + rounding:
+            if loss > memory["loss"] + rounding:  # the last step went too far
                 return {"at": (parameters + memory["accepted"]) / 2}
 
         change, gain, covariance, flat = newton_step(memory["directions"], score, information)
         if is_least_squares:
-            has_converged = not is_first  # the second evaluation gives the residuals
+            is_final = not is_first  # the second evaluation gives the residuals
         else:
-            has_converged = gain < CONVERGED or has_stalled(gain, memory.get("gain", math.inf))
-        if has_converged:
+            is_final = gain < CONVERGED or has_stalled(gain, memory.get("gain", math.inf))
+        if is_final:
             estimate = parameters + change
             return {"at": parameters, "estimate": estimate, "loss": loss, "covariance": covariance, "flat": flat}
         if not is_least_squares:
@@ -243,14 +253,16 @@ class NewtonFit(Estimator):
         rank = directions.shape[1]
         residual_degrees = None
         dispersion = None
-        unbounded = are_unbounded(directions, memory.get("flat", directions[:, :0]), to_units)
+        no_directions = directions[:, :0]
+        unbounded = are_unbounded(directions, memory.get("flat", no_directions), to_units)
         reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
         if self.likelihood.is_least_squares:
-            residual_degrees = self.rows - rank - self.absorbed
+            residual_degrees = self.rows - rank - self.site_parameters
             dispersion = deviance / max(residual_degrees, 1)
             if residual_degrees < 1:
                 reasons = dict.fromkeys(range(len(names)), "there are no more rows than parameters")
-        if "variance" in memory:
+        has_sandwich = "variance" in memory
+        if has_sandwich:
             covariance = covariance @ memory["variance"] @ covariance
         elif dispersion is not None:
             covariance = covariance * dispersion
@@ -259,10 +271,10 @@ class NewtonFit(Estimator):
             values=to_units @ memory.get("estimate", memory["at"]),
             covariance=to_units @ covariance @ to_units.T,
             reasons=reasons | aliasing_reasons(names, directions, memory["causes"]),
-            absorbs=memory["causes"].sum(axis=0).tolist(),
+            aliased_dependents=memory["causes"].sum(axis=0).tolist(),
             deviance=deviance,
             rank=rank,
-            has_converged="covariance" in memory,
+            has_converged=has_converged(memory),
             degrees_of_freedom=residual_degrees,
             residual_deviation=None if dispersion is None else math.sqrt(dispersion),
             clusters=int(memory.get("clusters", 0)) or None,

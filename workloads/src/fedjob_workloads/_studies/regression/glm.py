@@ -5,7 +5,8 @@ the score is y - q and the weight is q (1 - q). With the model matrix x of the s
 ``scores @ x`` and ``(x.T * weights) @ x``, from which the aggregator takes Newton's step. For example, the row [1, 2]
 with an event and q = 1/2 adds [0.5, 1] to the score, and [[0.25, 0.5], [0.5, 1]] to the information.
 
-A *design* lists the columns of x, and a *frame* has a site's analysed rows.
+A *design* lists the columns of x, and a *frame* has a site's analysed rows. The *plan* has the formula and the results
+of earlier rounds. The *loss* is half the deviance.
 """
 
 from collections.abc import Iterator, Mapping
@@ -47,9 +48,9 @@ class GlmModel(Model):
     def preparations(self) -> Mapping[str, Task]:
         traits = model_traits(self.plan.outcome.model)
         design = self.plan.standardisation.design
-        if traits.has_identity_link:
+        if traits.has_identity_link:  # least squares reach the maximum in one step from anywhere
             return {}
-        if traits.is_binary and not design.offsets:  # it is safest from zero, where its information is largest
+        if traits.is_binary and not design.offsets:  # it starts at zero, where the information is largest
             return {}
         return {START: _FirstIntercept(design, self.plan.outcome)}
 
@@ -60,7 +61,8 @@ class GlmModel(Model):
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return NewtonFit(_GlmWithinSites(design, self.plan.outcome), self.plan.rows, absorbed=len(self.plan.sites))
+        likelihood = _GlmWithinSites(design, self.plan.outcome)
+        return NewtonFit(likelihood, self.plan.rows, site_parameters=len(self.plan.sites))
 
 
 class GlmLikelihood(Likelihood):
@@ -74,6 +76,7 @@ class GlmLikelihood(Likelihood):
 
     @override
     def start(self) -> Floats:
+        # The intercept is the only column that has no factors.
         return np.array([0.0 if column.factors else self._intercept for column in self.design.columns])
 
     @override
@@ -107,7 +110,7 @@ class _GlmWithinSites(GlmLikelihood):
     def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[_Block]:
         predictors = self.design.predictors(frame, parameters)
         intercept = site_intercept(frame, self.outcome, predictors)
-        if intercept is None:
+        if intercept is None:  # an infinite intercept fits all rows, so they say nothing about the coefficients
             return
         family = frame.family(self.outcome.model)
         losses, scores, weights = family.likelihood(predictors + intercept, self.outcome.values(frame))
@@ -126,7 +129,8 @@ def site_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float 
     if traits.has_identity_link:
         return float((y - predictors).mean())
     is_constant = y.min() == y.max()
-    if is_constant and (traits.is_binary or y[0] in (traits.minimum, traits.maximum)):
+    is_at_limit = traits.is_binary or y[0] in (traits.minimum, traits.maximum)  # such as a count of 0
+    if is_constant and is_at_limit:
         return None
 
     def derivatives(intercept: float) -> tuple[float, float]:
@@ -138,12 +142,15 @@ def site_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float 
         score, information = np.sum(by_block, axis=0)
         return score, information
 
-    return root_of_score(derivatives, -float(predictors.mean()))
+    return root_of_score(derivatives, start=-float(predictors.mean()))
 
 
 @dataclass(frozen=True)
 class _FirstIntercept(Task):
-    """Averages the sites' own intercepts. From zero, counts per second or per million would take dozens of rounds."""
+    """Finds the intercept from which the fits start: the mean of the sites' own, weighted by their rows.
+
+    For rates such as 3 in a million, the intercept is far from zero. Steps from there would take many rounds.
+    """
 
     design: Design
     outcome: Outcome

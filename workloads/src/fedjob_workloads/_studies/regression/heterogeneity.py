@@ -22,7 +22,8 @@ from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_te
 
 def meta_analysis(parts: tuple[Part, ...], sites: Sequence[SiteEffect]) -> Heterogeneity:
     """Combine the sites that have an estimate of the coefficient which ``parts`` names."""
-    known = [(site.effect.estimate, site.effect.standard_error) for site in sites if not site.effect.reason]
+    effects = [site.effect for site in sites if not site.effect.reason]  # a reason says why there is no estimate
+    known = [(effect.estimate, effect.standard_error) for effect in effects]
     if len(known) < 2:
         return Heterogeneity(parts=parts, sites=tuple(sites))
     estimates, errors = np.array(known, dtype=float).T
@@ -30,7 +31,7 @@ def meta_analysis(parts: tuple[Part, ...], sites: Sequence[SiteEffect]) -> Heter
     degrees = len(known) - 1
     distances = estimates - np.average(estimates, weights=weights)
     q = float(weights @ distances**2)
-    # This equals sum(w)² - sum(w²), which would cancel if one site has nearly all the weight.
+    # This equals sum(w)² - sum(w²), a difference that would lose its digits if one site has nearly all the weight.
     cross_products = 2 * weights[1:] @ np.cumsum(weights)[:-1]
     tau_squared = max(q - degrees, 0) * weights.sum() / cross_products
     return Heterogeneity(
@@ -51,5 +52,5 @@ def _weighted_mean(values: Floats, weights: Floats) -> Effect:
 def is_plain(variable: Node) -> bool:
     """Return whether a variable is a column, or a factor of one in any order. Only those get estimates by site."""
     if variable.is_call(*FACTORS):
-        variable = bound(variable)["x"]
+        variable = bound(variable)["x"]  # the argument x of factor(x, levels = …)
     return bool(source_column(variable))

@@ -22,7 +22,7 @@ class Model(ABC):
 
     plan: Plan
     has_comparable_deviances: ClassVar[bool] = True
-    """False if terms are tested by Wald's statistic instead."""
+    """True if a term can be tested by the deviances of the fits with and without it. Otherwise Wald's test is used."""
 
     def preparations(self) -> Mapping[str, Task]:
         """Return the tasks that must end before any fit begins, by name."""
@@ -30,7 +30,7 @@ class Model(ABC):
 
     @property
     def is_ready(self) -> bool:
-        """True once fits can begin."""
+        """True once fits can begin: the task `DESIGN` has standardised the columns, and the preparations are done."""
         return all(map(self.plan.is_done, (DESIGN, *self.preparations())))
 
     @abstractmethod
@@ -38,7 +38,10 @@ class Model(ABC):
         """Return the task that fits some columns, which may be none."""
 
     def within_sites(self, design: Design) -> Estimator | None:  # noqa: ARG002 - for subclasses
-        """Return the task that fits columns without an intercept, while each site keeps a baseline to itself."""
+        """Return the task that fits the columns while each site fits its own intercept or baseline, and keeps it.
+
+        Comparing that with the main fit shows confounding by site. ``None`` means that this model has no such fit.
+        """
         return None
 
     def warnings(self, estimates: Estimates) -> Iterable[str]:  # noqa: ARG002 - for subclasses

@@ -7,6 +7,10 @@ F(b) - F(a) = F(b) F(-a) (1 - exp(a - b)). For a = -1 and b = 1, that is 0.731 -
 Unlike the difference, the product loses no digits. Its first two factors are rows of a logistic model, for which the
 sites send loss, score and information. The third depends only on the *spacing* b - a of two thresholds, so the
 aggregator adds it from the number of rows at each level. Newton's method then takes its step.
+
+The *loss* is minus the log-likelihood, the *score* is the log-likelihood's gradient, and the *information* is minus its
+second derivatives. A *design* lists the model's columns, and a *frame* has a site's analysed rows. A parameter is
+*aliased* if it follows from others, and so has no estimate.
 """
 
 import math
@@ -92,6 +96,7 @@ class OrdinalLikelihood(Likelihood):
         first = self._first_threshold
         matrix = np.tri(first + len(self._counts) - 1)  # a threshold is the first one plus the spacings up to it
         matrix[:first, :first] = self.design.to_units
+        # Centring a column has shifted every threshold by its coefficient times centre / scale.
         matrix[first:, :first] = [column.centre / column.scale for column in self.design.columns]
         return matrix
 
@@ -118,7 +123,7 @@ class OrdinalLikelihood(Likelihood):
     def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives:
         """Add the factors of the spacings. A step that disorders the thresholds gets an infinite loss."""
         spacings = parameters[self._spacings]
-        counts = np.array(self._counts[1:-1])
+        counts = np.array(self._counts[1:-1])  # only the inner levels lie between two thresholds
         score = np.array(totals["score"])
         information = np.array(totals["information"])
         if (spacings < _SMALLEST_SPACING).any():
@@ -126,7 +131,8 @@ class OrdinalLikelihood(Likelihood):
         slopes = _spacing_scores(spacings)
         score[self._spacings] += counts * slopes
         information[self._spacings, self._spacings] += np.diag(counts * slopes * (1 + slopes))
-        return Derivatives(float(totals["loss"] + counts @ np.log1p(slopes)), score, information)
+        spacing_loss = counts @ np.log1p(slopes)  # log(1 + slope) equals -log(1 - exp(-spacing))
+        return Derivatives(float(totals["loss"] + spacing_loss), score, information)
 
     @override
     def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
@@ -148,11 +154,15 @@ class OrdinalLikelihood(Likelihood):
         for rows, columns in self.design.blocks(frame):
             x = np.empty((2, len(columns), len(parameters)))
             x[..., : self._first_threshold] = -columns
+            # Threshold k is the first threshold plus k spacings, so these k + 1 parameters get a 1.
             x[..., self._first_threshold :] = thresholds[:, rows, None] >= np.arange(len(self._counts) - 1)
             yield rows, x, self._logistic(frame, x @ parameters - offset[rows], thresholds[:, rows])
 
     def _thresholds_of_rows(self, frame: Frame) -> Any:
-        """Return the positions of the thresholds below and above each row, as ``(2, rows)``."""
+        """Return the positions of the thresholds below and above each row, as ``(2, rows)``.
+
+        A row at level k lies between the thresholds k - 1 and k.
+        """
         return frame.codes(self._outcome.variable, self._outcome.levels) - np.array([[1], [0]])
 
     def _logistic(self, frame: Frame, log_odds: Floats, thresholds: Any) -> Any:
@@ -168,20 +178,24 @@ class _OrdinalWithinSites(OrdinalLikelihood):
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
         thresholds = self._thresholds_of_rows(frame)
-        levels = thresholds[1]
-        if levels.max() == 0 or levels.min() == len(self._counts) - 1:  # the site's first threshold is infinite
+        _, levels = thresholds  # a row's upper threshold has the position of its level
+        are_all_lowest = levels.max() == 0
+        are_all_highest = levels.min() == len(self._counts) - 1
+        if are_all_lowest or are_all_highest:  # the site's first threshold is infinite, so it adds nothing
             return {name: np.zeros(channel.shape) for name, channel in self.ask(parameters, interim).items()}
         first = self._first_threshold
         threshold_values = np.cumsum(parameters[first:])
         log_odds = threshold_values.take(thresholds, mode="clip") - self.design.predictors(frame, parameters[:first])
 
         def derivatives(shift: float) -> tuple[float, float]:
-            score, information = self._logistic(frame, log_odds + shift, thresholds)[1:].sum(axis=(1, 2))
+            scores_and_weights = self._logistic(frame, log_odds + shift, thresholds)[1:]
+            score, information = scores_and_weights.sum(axis=(1, 2))
             return score, information
 
         site_parameters = parameters.copy()
         site_parameters[first] += root_of_score(derivatives)
         sums = super().contribute(site_parameters, interim, frame)
+        # Fitting the threshold t uses up information: I - I[:, t] I[t, :] / I[t, t] is left for the others.
         with_threshold = sums["information"][first]
         taken_by_threshold = np.outer(with_threshold, with_threshold / max(with_threshold[first], 1e-300))
         return {**sums, "information": sums["information"] - taken_by_threshold}
@@ -194,7 +208,10 @@ def _spacing_scores(spacings: Floats) -> Floats:
 
 @dataclass(frozen=True)
 class _TotalOffset(Task):
-    """Adds up the offsets. The first thresholds must lie among them, or the rows would have no information."""
+    """Adds up the offsets, so that the thresholds can start near their mean.
+
+    Far from it, every probability would be 0 or 1, and the rows would give no information for the first step.
+    """
 
     design: Design
 

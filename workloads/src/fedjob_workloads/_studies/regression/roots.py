@@ -9,6 +9,8 @@ from collections.abc import Callable
 from typing import Final
 
 _MAX_STEPS: Final = 200
+_TOLERANCE: Final = 1e-7
+"""The length of a step after which the search ends."""
 
 
 def root_of_score(derivatives: Callable[[float], tuple[float, float]], start: float = 0.0) -> float:
@@ -21,14 +23,14 @@ def root_of_score(derivatives: Callable[[float], tuple[float, float]], start: fl
         score, information = map(float, derivatives(point))
         step = score / max(information, 1e-300)
         step = min(max(step, -longest_step), longest_step)
-        if abs(step) < 1e-7:
+        if abs(step) < _TOLERANCE:
             return point + step
-        if score > 0:
+        if score > 0:  # the function still rises, so its maximum is to the right
             low = point
         else:
             high = point
         point += step
         if not low < point < high:
             point = (low + high) / 2
-        longest_step *= 1.5
+        longest_step *= 1.5  # so that a distant maximum is reached too
     return point

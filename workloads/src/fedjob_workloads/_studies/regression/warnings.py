@@ -3,6 +3,8 @@
 The aggregator calls `regression_warnings` once, with the results and the *plan*, which has the formula and the counts
 of rows. *Separation* means that a term predicts some outcomes perfectly, so that its coefficient is infinite. The site
 *confounds* a term if its coefficient changes much once each site has a baseline of its own.
+
+A coefficient's ``adjusted`` effect is that of the main fit. An effect without an estimate has a ``reason`` instead.
 """
 
 from collections.abc import Iterator
@@ -35,7 +37,8 @@ def regression_warnings(plan: Plan, regression: Regression) -> Iterator[str]:
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
     is_model_of_counts = model_traits(plan.outcome.model).minimum == 0
-    if is_model_of_counts and regression.errors == "Model":
+    has_robust_errors = regression.errors != "Model"
+    if is_model_of_counts and not has_robust_errors:
         yield from _dispersion(plan, regression)
 
 
@@ -51,11 +54,14 @@ def _missing_estimates(regression: Regression) -> Iterator[str]:
 def _dispersion(plan: Plan, regression: Regression) -> Iterator[str]:
     """Warn if the outcome does not have the variance of a Poisson count."""
     residual_degrees = plan.rows - regression.parameters
-    if plan.outcome.events and not plan.formula.offsets:
+    is_binary = bool(plan.outcome.events)
+    # The deviance of Poisson counts is about their degrees of freedom. Adding 10 allows for chance in small studies.
+    is_overdispersed = regression.deviance > OVERDISPERSED * (residual_degrees + 10)
+    if is_binary and not plan.formula.offsets:
         yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
     elif "fraction" in plan.codes:
         yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
-    elif not plan.outcome.events and regression.deviance > OVERDISPERSED * (residual_degrees + 10):
+    elif not is_binary and is_overdispersed:
         yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
 
 
@@ -67,31 +73,36 @@ def _separation(plan: Plan, regression: Regression) -> Iterator[str]:
     numbers = []
     for term, coefficients in by_term.items():
         reasons = [coefficient.adjusted.reason for coefficient in coefficients]
-        if len(term) != 1 or SEPARATED not in reasons or not all(reasons):
+        is_main_effect = len(term) == 1
+        has_lost_all = SEPARATED in reasons and all(reasons)
+        if not is_main_effect or not has_lost_all:
             continue
         (part,) = coefficients[0].parts
         if part.reference is not None and len(coefficients) > 1:
             remedy = "list another site first" if term[0].key == SITE else 'name another with relevel(x, ref = "…")'
             problem = f"no level of {part.variable} can be compared with the reference {part.reference}"
             yield f"{problem}; if that has no events, or only events, {remedy}"
-        elif part.level is None and plan.design.only({term}).columns[0].scale > 1:
-            numbers.append(part.variable)  # a column of 0 and 1 has a smaller spread
+        elif part.level is None:
+            deviation = plan.design.only({term}).columns[0].scale
+            if deviation > 1:  # so it is no column of 0 and 1, which cannot have an extreme value
+                numbers.append(part.variable)
     if numbers:
         yield f"an extreme value such as 9999999 looks like separation too; check the range of {shortened(numbers, 6)}"
 
 
 def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:
     remedy = f"add {'strata(.site)' if plan.outcome.model == COX else '.site'} to the formula"
-    if changes := [*filter(None, map(_change, regression.coefficients))]:
+    if changes := [*filter(None, map(_change_within_sites, regression.coefficients))]:
         yield f"the site confounds the model: within sites, the coefficient of {shortened(changes, 4)}; {remedy}"
-    by = plan.selection.by.columns if plan.selection.by else frozenset()
+    treatment_columns = plan.selection.by.columns if plan.selection.by else frozenset()
     for coefficient in regression.coefficients:
         is_lost = coefficient.within_sites and coefficient.within_sites.reason and not coefficient.adjusted.reason
-        if is_lost and len(coefficient.parts) == 1 and coefficient.parts[0].column in by:
+        is_treatment = len(coefficient.parts) == 1 and coefficient.parts[0].column in treatment_columns
+        if is_lost and is_treatment:
             yield f"{term_name(coefficient.parts)} has no estimate within sites, so its effect may be that of the sites"
 
 
-def _change(coefficient: Coefficient) -> str | None:
+def _change_within_sites(coefficient: Coefficient) -> str | None:
     """Describe how a coefficient changes within sites; ``None`` if it changes little."""
     pooled = coefficient.adjusted
     within = coefficient.within_sites

@@ -4,6 +4,9 @@ The columns of a model depend on all sites. If one has the stages I and II, and 
 columns for II and III. The survey of tables, whose result is the *preparation*, has named the *candidates* for each
 variable's levels. The census counts them in each site's *frame*, its analysed rows. A *flag* is a sum of 0 or 1 from
 each site, of which only the sign is kept.
+
+The *selection* lists the study's variables, each an expression (`Node`) with a *key*, its normalised text. ``by`` is
+the column that defines the groups of Table 1. ``min_cell`` is the fewest patients that a site allows in a group.
 """
 
 from collections.abc import Iterator, Mapping
@@ -45,7 +48,8 @@ class Census:
             levels = functions.levels(node, self._surveyed.get)
             if levels is None:
                 continue
-            if OTHER not in levels:
+            has_unnamed_levels = OTHER in levels  # the survey joins the values that are too rare to be named
+            if not has_unnamed_levels:
                 candidates[node] = levels
             elif node.key in analysed:
                 remedy = "list all its values, as in factor(x, levels = c(…)), or join them with recode"
@@ -54,7 +58,7 @@ class Census:
 
     @cached_property
     def words(self) -> list[tuple[Node, str]]:
-        """Each word that an expression is compared with. One that no site has is likely misspelt."""
+        """The expression and the word of each test such as ``arm == "a"``. A word that no site has may be misspelt."""
         trees = filter(None, (self.selection.parameters.formula, self.selection.parameters.subset))
         pairs = (pair for tree in trees for node in tree.walk() for pair in _compared_words(node))
         return [(tested, word) for tested, word in dict.fromkeys(pairs) if tested.columns]
@@ -76,14 +80,19 @@ class Census:
 
     def contribute(self, frame: Frame) -> dict[str, Any]:
         """Return a site's part of each sum."""
+        # The dot in "ill ~ ." stands for the columns that have values, which may be fewer here than at other sites.
         required_here = {node.key for node in frame.selection.required}
         if empty := [node.text for node in self.selection.required if node.key not in required_here]:
             raise FormulaError(f"{empty[0]} is empty at some site, so the dot cannot stand for it; list the terms")
         variables = [frame.values[node.key] for node in self.selection.variables]
         counts = (_level_counts(frame, node, levels) for node, levels in self.candidates.items())
-        kinds = [
-            (values.kind in ("Category", "Logical"), values.is_worded, values.kind == "Date") for values in variables
-        ]
+        kinds = []
+        for values in variables:
+            is_factor = values.kind in ("Category", "Logical")
+            is_date = values.kind == "Date"
+            kinds.append((is_factor, values.is_worded, is_date))
+        withholds_event_times = self.selection.formula.time is not None and not frame.consent.event_times
+        withholds_quantiles = not frame.consent.quantiles
         return {
             "rows": [frame.offered, frame.eligible, len(frame)],
             "partial": float(frame.is_partial),
@@ -92,14 +101,14 @@ class Census:
             "levels": np.concatenate([np.zeros(0), *counts]),
             "codes": outcome_codes(frame),
             "words": [float(_is_common(frame, node, word)) for node, word in self.words],
-            "refusals": [
-                float(self.selection.formula.time is not None and not frame.consent.event_times),
-                float(not frame.consent.quantiles),
-            ],
+            "refusals": [float(withholds_event_times), float(withholds_quantiles)],
         }
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
-        """Keep of the flags only whether a site has raised them, so that the digest does not count sites."""
+        """Return what later rounds need to know; ``weights`` are the analysed rows of each client.
+
+        A flag becomes 0 or 1, so that the stored state does not depend on how many sites have raised it.
+        """
         flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
         with_rows = [client for client, rows in weights.items() if rows]
         return {**totals, **flags, "clients": sorted(weights), "sites": sorted(with_rows)}
@@ -122,7 +131,8 @@ def _analysed_keys(selection: Selection) -> set[str]:
 def _level_counts(frame: Frame, node: Node, levels: Levels) -> Any:
     """Return the rows of each level. A column that is only described counts as empty if it has a rare one."""
     is_only_described = node.key not in _analysed_keys(frame.selection)
-    if is_only_described and frame.consent.min_cell != 1 and frame.has_rare_level(node):
+    allows_small_groups = frame.consent.min_cell == 1
+    if is_only_described and not allows_small_groups and frame.has_rare_level(node):
         return np.zeros(len(levels))
     codes = frame.codes(node, levels) + 1  # a missing value, -1, becomes 0
     return np.bincount(codes, minlength=len(levels) + 1)[1:]
@@ -136,9 +146,10 @@ def _occurring(node: Node, rows: dict[str, int]) -> dict[str, int]:
 
 
 def _with_letters_as_answers(rows: dict[str, int]) -> dict[str, int]:
-    """Move the rows of a letter such as N to its answer if that has none, so that no stays before yes.
+    """Count the level N as "no" and Y as "yes", if that answer has no rows itself. So "no" stays the first level.
 
-    A site with N but no Y does not read its column as yes and no. The other sites then count their no under the letter.
+    A site whose column has N but no Y does not recognise it as yes and no, and reports the level N in the survey.
+    The other sites then count their "no" under that letter too.
     """
     empty_answers = [answer for answer in (NO, YES) if not rows[answer]]
     joined: dict[str, int] = {}
@@ -176,4 +187,5 @@ def _is_common(frame: Frame, node: Node, word: str) -> bool:
     values = evaluate(node, frame.columns)
     if values.kind == "Date":
         return True
-    return count_patients(values.positions(node, [word]) == 0, frame.offered_patients) >= frame.consent.min_cell
+    has_word = values.positions(node, [word]) == 0  # any other value has no position in this list
+    return count_patients(has_word, frame.offered_patients) >= frame.consent.min_cell

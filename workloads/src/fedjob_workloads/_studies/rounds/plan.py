@@ -3,6 +3,9 @@
 The state consists of *memories*, which are named arrays: one from the *census* of rows and levels in round 1, and one
 for each later *task*, such as a fit. The aggregator and every site build a `Plan` from them in each round. So they
 agree on the outcome, the levels and the columns of the model without a further message.
+
+A variable's *key* is its normalised text. ``by`` is the column whose groups are compared, and ``.site`` is the site as
+a variable of the formula.
 """
 
 from abc import ABC, abstractmethod
@@ -28,7 +31,7 @@ DESIGN: Final = "design"
 
 
 class Plan:
-    """A view of a study's state, which aggregator and sites derive alike. Its members raise `FormulaError`."""
+    """A view of a study's state, which aggregator and sites derive alike. Any use may raise `FormulaError`."""
 
     def __init__(self, census: Census, memories: Mapping[str, Memory]) -> None:
         self.census = census
@@ -37,7 +40,9 @@ class Plan:
         self.formula = self.selection.formula
         self._memories = memories
         self.counts = memories[CENSUS]
-        self.rows = int(self.counts["rows"][-1])
+        """The totals of the census."""
+        _offered, _eligible, analysed = self.counts["rows"]
+        self.rows = int(analysed)
         """The number of analysed rows of all sites."""
         self.sites = tuple(map(int, self.counts["sites"]))
         """The clients that have rows."""
@@ -79,6 +84,7 @@ class Plan:
     def outcome(self) -> Outcome:
         """The model, and the coding of its outcome."""
         variable = self.formula.outcome
+        # An outcome of numbers has levels too if the study is ordinal, or names the values that are the event.
         is_coded = self.selection.has_coded_outcome and variable.key in self.level_rows
         levels = None
         if is_coded or variable.key in self.factors:
@@ -98,7 +104,8 @@ class Plan:
         if not columns and not has_constant:
             raise FormulaError("the formula has neither a term nor an intercept; add one")
         if formula.has_intercept and not has_baseline:
-            columns = (Column(), *columns)
+            intercept = Column()
+            columns = (intercept, *columns)
         return Standardisation(Design(columns, formula.offsets), self.rows, centres=has_constant)
 
     @cached_property
@@ -118,7 +125,7 @@ class Section(ABC):
     plan: Plan
 
     def tasks(self) -> Mapping[str, Task]:
-        """Return the tasks that can have begun, by names without a dot. Those that have ended are not asked."""
+        """Return each task whose inputs are ready, by a name without a dot. The study skips those that have ended."""
         return {}
 
     @abstractmethod

@@ -2,6 +2,9 @@
 
 Fits then use ``(x - centre) / scale``, since products of uncentred columns would lose digits. For the ages 40 and 60,
 the sites' sums are 100 and, of the squares, 5200. So the centre is 50, and the scale is the root of 2600 - 2500, or 10.
+
+The *design* lists the columns, and a *frame* has a site's analysed rows. A task's *memory* is what later rounds can
+read.
 """
 
 from collections.abc import Mapping
@@ -26,7 +29,7 @@ class Standardisation(Task):
     rows: int
     """The number of analysed rows of all sites."""
     centres: bool
-    """False if neither an intercept nor a baseline would take up the shift."""
+    """True if the model has an intercept or a baseline. Without one, subtracting the means would change the fit."""
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
@@ -40,6 +43,7 @@ class Standardisation(Task):
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         mean, mean_square = totals["moments"] / self.rows
+        # The intercept, the only column without factors, must stay 1.
         is_centred = [self.centres and bool(column.factors) for column in self.design.columns]
         centre = mean * is_centred
         variance = mean_square - centre**2

@@ -35,8 +35,9 @@ class Task(ABC):
 
 
 def within(memory: Memory, prefix: str) -> dict[str, Any]:
-    """Return the entries whose names begin with a prefix and a dot, without these."""
-    return {name[len(prefix) + 1 :]: memory[name] for name in memory if name.startswith(f"{prefix}.")}
+    """Undo `prefixed`: with the prefix ``fit``, ``{"fit.at": 1, "rows": 2}`` gives ``{"at": 1}``."""
+    start = f"{prefix}."
+    return {name.removeprefix(start): memory[name] for name in memory if name.startswith(start)}
 
 
 def prefixed(prefix: str, memory: Memory) -> dict[str, Any]:

@@ -15,13 +15,13 @@ from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_result import Flow, site_level
-from fedjob_protocol._survey.events import event_warnings as event_doubts
+from fedjob_protocol._survey.events import event_warnings
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.survival.warnings import survival_warnings
 
-MOST_ROWS: Final = 0.5
+MIN_COMPLETE_SHARE: Final = 0.5
 """The share of the eligible rows that must be complete, or there is a warning."""
 
 
@@ -31,6 +31,7 @@ class FlowSection(Section):
     @override
     def tasks(self) -> Mapping[str, Task]:
         if not self._flow.eligible:
+            # A misspelt word, as in arm == "plcebo", is the likely cause and the more helpful message.
             raise FormulaError(next(self._unknown_words(), "no row of any site is in the subset; correct it"))
         if not self.plan.rows:
             variable = self._most_missing
@@ -55,11 +56,13 @@ class FlowSection(Section):
         yield from self._unknown_words()
         yield from self._event_warnings()
         yield from survival_warnings(plan)
-        if empty := [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]:
-            yield f"{shortened(empty, 5)}: no complete row is in the subset; check the codes, units and gaps there"
+        without_rows = [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]
+        if without_rows:
+            names = shortened(without_rows, 5)
+            yield f"{names}: no complete row is in the subset; check the codes, units and gaps there"
         if plan.counts["partial"]:
             yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
-        if flow.analysed < MOST_ROWS * flow.eligible:
+        if flow.analysed < MIN_COMPLETE_SHARE * flow.eligible:
             variable = self._most_missing
             yield f"most rows are left out for their gaps, above all in {variable}; the rest may not be typical"
         yield from self._unexpected_exclusions()
@@ -68,7 +71,8 @@ class FlowSection(Section):
         """Warn of rows that are left out although the model's columns have values in them."""
         plan = self.plan
         used = {node.key for node in (*plan.formula.variables, plan.formula.cluster) if node}
-        for node, missing, undefined in zip(plan.selection.required, *plan.counts["gaps"], strict=True):
+        missing_counts, undefined_counts = plan.counts["gaps"]  # log(-1) is undefined, and counts as missing too
+        for node, missing, undefined in zip(plan.selection.required, missing_counts, undefined_counts, strict=True):
             if undefined and plan.formula.start and node == plan.formula.time:
                 yield f"rows in which {node.text} is not after {plan.formula.start.text} are left out, as in R"
             elif undefined:
@@ -80,7 +84,8 @@ class FlowSection(Section):
     @property
     def _flow(self) -> Flow:
         offered, eligible, analysed = map(int, self.plan.counts["rows"])
-        missing_rows = zip(self.plan.selection.required, self.plan.counts["gaps"][0], strict=True)
+        missing_counts, _ = self.plan.counts["gaps"]
+        missing_rows = zip(self.plan.selection.required, missing_counts, strict=True)
         missing = {label((node,)): int(rows) for node, rows in missing_rows if rows}
         return Flow(offered=offered, eligible=eligible, analysed=analysed, missing=missing)
 
@@ -97,9 +102,10 @@ class FlowSection(Section):
             return
         name = label((outcome.variable,))
         others = [level for level in outcome.levels if level not in outcome.events]
-        is_convention = plan.formula.time is not None and outcome.events == ("2",)  # of R's Surv()
-        is_stated = bool(plan.parameters.positive) or source_column(outcome.variable) is None or is_convention
-        yield from event_doubts(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")
+        is_convention = plan.formula.time is not None and outcome.events == ("2",)  # Surv() takes 2 of 1 and 2
+        is_expression = source_column(outcome.variable) is None  # such as status == 2
+        is_stated = bool(plan.parameters.positive) or is_expression or is_convention
+        yield from event_warnings(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")
 
     def _unknown_words(self) -> Iterator[str]:
         for (node, word), is_common in zip(self.plan.census.words, self.plan.counts["words"], strict=True):

@@ -56,6 +56,7 @@ class HeterogeneitySection(Section):
     def notes(self) -> Iterator[str]:
         if self.plan.parameters.site_estimates and self._obstacle:
             yield f"there are no estimates by site: {self._obstacle}"
+        # An effect has a reason only if it has no estimate.
         lacking = {site.client for result in self._results for site in result.sites if site.effect.reason}
         if lacking:
             names = shortened([site_level(client) for client in sorted(lacking)], 5)
@@ -89,7 +90,8 @@ class HeterogeneitySection(Section):
             return f"{by} is in an interaction, so it has no single effect; remove that, or use a subset"
         if len(terms) > 1 or not all(is_plain(term[0]) for term in terms):
             return f"{by} is transformed, or in several terms; use it once, as it is or in factor()"
-        if not plan.standardisation.centres:
+        has_intercept_or_baseline = plan.standardisation.centres
+        if not has_intercept_or_baseline:
             return f"without an intercept, the coefficients of {by} are no comparisons; keep it in the formula"
         if len(plan.sites) * len(self._columns) > MAX_ESTIMATES:
             return f"the sites and the groups of {by} would give more than {MAX_ESTIMATES}; use fewer"
@@ -99,8 +101,10 @@ class HeterogeneitySection(Section):
     def _results(self) -> tuple[Heterogeneity, ...]:
         if not self._is_active:
             return ()
-        by_column = self.plan.memory(SITE_ESTIMATES)["estimates"].swapaxes(0, 1).tolist()
-        return tuple(
-            meta_analysis(column.parts, [*map(site_effect, self.plan.sites, slots)])
-            for column, slots in zip(self._columns, by_column, strict=True)
-        )
+        by_site = self.plan.memory(SITE_ESTIMATES)["estimates"]  # (sites, columns, figures of one estimate)
+        by_column = by_site.swapaxes(0, 1).tolist()
+        results = []
+        for column, figures_by_site in zip(self._columns, by_column, strict=True):
+            effects = list(map(site_effect, self.plan.sites, figures_by_site))
+            results.append(meta_analysis(column.parts, effects))
+        return tuple(results)

@@ -9,6 +9,9 @@ One formula takes several fits, which run side by side as tasks. For ``ill ~ age
     within-sites        all terms and a baseline for each site, which shows confounding by site
 
 The *plan* has the formula, its columns (the *design*), and the memory of each task.
+
+A *term* is a tuple of variables: one for a main effect, several for an interaction, and none for the intercept. A
+column is *aliased* if it follows from others, and so has no estimate.
 """
 
 from collections.abc import Iterator, Mapping
@@ -35,7 +38,7 @@ MAIN: Final = "model"
 NULL: Final = "null"
 WITHIN_SITES: Final = "within-sites"
 MAX_REFITTED: Final = 1 << 20
-"""Entries in the matrices of all fits without one term. Every site sends and receives them at each step."""
+"""The most entries in the matrices of all ``without-…`` fits together. Every site sends them at each step."""
 
 
 class _Fit(NamedTuple):
@@ -53,7 +56,7 @@ class RegressionSection(Section):
 
     @property
     def is_robust(self) -> bool:
-        """True if the errors come from the sandwich."""
+        """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
         return self.plan.parameters.robust or self.plan.formula.cluster is not None
 
     @override
@@ -73,21 +76,25 @@ class RegressionSection(Section):
 
     @override
     def notes(self) -> Iterator[str]:
-        if (cluster := self.plan.formula.cluster) and cluster.columns and len(self.plan.sites) > 1:
+        cluster = self.plan.formula.cluster
+        if cluster and cluster.columns and len(self.plan.sites) > 1:  # cluster(.site) reads no column
             yield f"clusters lie within sites: the same value of {cluster.text} at two sites counts as two clusters"
-        if self._is_wide:
+        if self._is_too_wide_to_refit:
             yield "the joint tests are Wald's, since the model is too wide to be fitted again without each term"
 
     @cached_property
     def _crude_terms(self) -> list[Term]:
         """The main effects. Without an intercept or a baseline, a term alone would compare nothing."""
-        if not self.plan.standardisation.centres:
+        if not self._has_intercept_or_baseline:
             return []
         return [term for term in self.plan.formula.terms if len(term) == 1]
 
     @cached_property
     def _tested_terms(self) -> list[Term]:
-        """The terms that R's ``drop1`` tests, unless the test of a single main effect says the same."""
+        """The terms that get a joint test, as with R's ``drop1``.
+
+        A main effect with a single column needs none, since the p value of its coefficient tests the same.
+        """
         terms = self.plan.formula.terms
         keys_by_term = [{variable.key for variable in term} for term in terms]
         tested = []
@@ -107,12 +114,16 @@ class RegressionSection(Section):
         return positions
 
     @property
-    def _is_wide(self) -> bool:
+    def _has_intercept_or_baseline(self) -> bool:
+        return self.plan.standardisation.centres
+
+    @property
+    def _is_too_wide_to_refit(self) -> bool:
         return len(self._tested_terms) * len(self.plan.design) ** 2 > MAX_REFITTED
 
     @property
     def _compares_deviances(self) -> bool:
-        return self.model.has_comparable_deviances and not self.is_robust and not self._is_wide
+        return self.model.has_comparable_deviances and not self.is_robust and not self._is_too_wide_to_refit
 
     def _all_but(self, term: Term) -> list[Term]:
         return [other for other in self.plan.formula.terms if other != term]
@@ -154,9 +165,10 @@ class RegressionSection(Section):
     @property
     def _site_may_confound(self) -> bool:
         formula = self.plan.formula
-        if formula.adjusts_for_site or any(variable.key == SITE for term in formula.terms for variable in term):
+        has_site_term = any(variable.key == SITE for term in formula.terms for variable in term)
+        if formula.adjusts_for_site or has_site_term:
             return False
-        return bool(formula.terms) and len(self.plan.sites) > 1 and self.plan.standardisation.centres
+        return bool(formula.terms) and len(self.plan.sites) > 1 and self._has_intercept_or_baseline
 
     @cached_property
     def _estimates(self) -> dict[str, Estimates]:
@@ -169,12 +181,16 @@ class RegressionSection(Section):
         return self._estimates[name].effect(self._fits[name].design.columns.index(column))
 
     def _effect_within_sites(self, main_position: int, column: Column) -> Effect | None:
-        if not column.term or WITHIN_SITES not in self._fits:
+        is_intercept = not column.term
+        if is_intercept or WITHIN_SITES not in self._fits:
             return None
         within = self._estimates[WITHIN_SITES]
         position = self._fits[WITHIN_SITES].design.columns.index(column)
-        # If a reference occurs only at sites of its own, another level takes its place, which is no confounding.
-        if within.absorbs[position] > self._estimates[MAIN].absorbs[main_position]:
+        # Suppose that the reference arm a shares no site with b and c. Within sites, c is then aliased, and the
+        # coefficient of b compares it with c. That is another comparison, and must not be taken for confounding.
+        main = self._estimates[MAIN]
+        has_changed_meaning = within.aliased_dependents[position] > main.aliased_dependents[main_position]
+        if has_changed_meaning:
             return Effect(reason="within sites, it cannot be told apart from other columns (collinear)")
         return within.effect(position)
 
@@ -232,23 +248,28 @@ class RegressionSection(Section):
         change = max(smaller.deviance - main.deviance, 0.0)
         if degrees < 1 or not smaller.has_converged:
             return None
-        if main.degrees_of_freedom is None:
+        residual_degrees = main.degrees_of_freedom
+        if residual_degrees is None:  # only a fit by least squares has them
             return chi_squared_test(label(term), "LikelihoodRatio", change, degrees)
-        if main.degrees_of_freedom < 1 or not main.residual_deviation:
+        if residual_degrees < 1 or not main.residual_deviation:
             return None
-        return f_test(label(term), change / degrees / main.residual_deviation**2, degrees, main.degrees_of_freedom)
+        variance_ratio = change / degrees / main.residual_deviation**2
+        return f_test(label(term), variance_ratio, degrees, residual_degrees)
 
     def _wald_test(self, term: Term) -> HypothesisTest | None:
         """Test a term by the distance of its coefficients from 0, measured by their covariance."""
         main = self._estimates[MAIN]
         positions = self._positions[term]
         covariance = main.covariance[np.ix_(positions, positions)]
-        if not main.reasons.keys().isdisjoint(positions) or not (np.diagonal(covariance) > 0).all():
+        lacks_an_estimate = any(position in main.reasons for position in positions)
+        has_all_errors = (np.diagonal(covariance) > 0).all()
+        if lacks_an_estimate or not has_all_errors:
             return None
         errors = np.sqrt(np.diagonal(covariance))
         correlation = covariance / np.outer(errors, errors)
         z_values = main.values[positions] / errors
-        if np.linalg.eigvalsh(correlation)[0] < 1e-10:  # fewer clusters than columns
+        smallest_eigenvalue = np.linalg.eigvalsh(correlation)[0]
+        if smallest_eigenvalue < 1e-10:  # the matrix has no inverse, as with fewer clusters than columns
             return None
         statistic = float(z_values @ np.linalg.solve(correlation, z_values))
         return chi_squared_test(label(term), "Wald", statistic, len(z_values))

@@ -6,6 +6,8 @@ A slot has a status, the estimate, its standard error, and its degrees of freedo
 
 A site gives no estimate without consent, or with a small *cell*: too few patients with one treatment and outcome. If
 its counts could then be found by subtraction, the smallest other site loses its estimate too, as a *cover*.
+
+A *frame* has a site's analysed rows. A *crude* estimate is one that is not adjusted for other terms.
 """
 
 import math
@@ -51,7 +53,7 @@ _REASONS: Final = {
 def site_effect(client: int, slot: Sequence[float]) -> SiteEffect:
     """Read one slot of the task's memory as a site's estimate, or as the reason why it has none."""
     status, estimate, error, degrees = slot
-    if status:
+    if status != _Status.ESTIMATED:
         return SiteEffect(client=client, effect=Effect(reason=_REASONS[_Status(int(status))]))
     effect = Effect(estimate=estimate, standard_error=error, degrees_of_freedom=int(degrees) or None)
     return SiteEffect(client=client, effect=effect)
@@ -80,11 +82,12 @@ class SiteEstimates(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         cluster = self.plan.formula.cluster
-        if cluster and not cluster.columns:  # cluster(.site) is a site term too
+        if cluster and not cluster.columns:  # with cluster(.site), all rows here would be a single cluster
             frame = replace(frame, clusters=None)
         slots, is_adjusted = self._answer(frame)
         is_this_site = np.equal(self.plan.sites, frame.client).astype(float)
-        has_estimate = (slots[:, 0] == _Status.ESTIMATED).any()
+        statuses = slots[:, 0]
+        has_estimate = (statuses == _Status.ESTIMATED).any()
         return {
             "estimates": np.multiply.outer(is_this_site, slots),
             "rows": is_this_site * has_estimate * len(frame),
@@ -96,7 +99,8 @@ class SiteEstimates(Task):
         slots = np.array(totals["estimates"])
         rows = totals["rows"]
         is_partly_withheld = rows.any() and not rows.all()
-        if is_partly_withheld and not totals["adjusted"] and self._crude_estimate_tells_counts:
+        are_all_crude = not totals["adjusted"]
+        if is_partly_withheld and are_all_crude and self._crude_estimate_tells_counts:
             # The totals less all other sites would give the withheld ones away. The report chooses its cover alike.
             smallest_site = np.where(rows, rows, math.inf).argmin()
             slots[smallest_site] = self._empty_slots(_Status.COVER)
@@ -105,22 +109,26 @@ class SiteEstimates(Task):
     @property
     def _crude_estimate_tells_counts(self) -> bool:
         outcome = self.plan.outcome
-        return outcome.model != COX and (bool(outcome.levels) or self._counts_events)
+        if outcome.model == COX:  # a hazard ratio also depends on the times
+            return False
+        return bool(outcome.levels) or self._counts_events
 
     @property
     def _counts_events(self) -> bool:
-        return bool(self.plan.outcome.events) or model_traits(self.plan.outcome.model).minimum == 0
+        """True if the outcome is yes or no, or is a count, whose model has the minimum 0."""
+        outcome = self.plan.outcome
+        return bool(outcome.events) or model_traits(outcome.model).minimum == 0
 
     def _empty_slots(self, status: _Status) -> Floats:
         return np.tile([float(status), 0, 0, 0], (len(self.columns), 1))
 
     def _cell_sizes(self, frame: Frame) -> Iterator[int]:
         """Yield the number of clusters, and of patients, in each cell."""
-        treatment = self.columns[0].term[0]
+        (treatment,) = self.columns[0].term  # all columns belong to this one main effect
         groups = frame.values[treatment.key].data
         y = self.plan.outcome.values(frame)
         clusters = np.arange(len(frame)) if frame.clusters is None else frame.clusters
-        is_discrete = bool(self.plan.outcome.levels or np.isin(y, (y.min(), y.max())).all())
+        is_discrete = bool(self.plan.outcome.levels) or _has_at_most_two_values(y)
         for group in np.unique(groups):
             in_group = groups == group
             patients = patients_of(frame.patients, in_group)
@@ -144,14 +152,18 @@ class SiteEstimates(Task):
         """Return the site's slots, and whether another term varies there."""
         if not frame.consent.site_estimates:
             return self._empty_slots(_Status.NO_CONSENT), False
-        if min(self._cell_sizes(frame)) < max(frame.consent.min_cell, MIN_CELL):
+        # The estimate is published, so the default limit holds even if the site's policy has a lower one.
+        fewest_patients = max(frame.consent.min_cell, MIN_CELL)
+        if min(self._cell_sizes(frame)) < fewest_patients:
             return self._empty_slots(_Status.SMALL), False
         slots = self._empty_slots(_Status.NOT_ESTIMABLE)
         y = self.plan.outcome.values(frame)
-        present = [column for column in self.columns if column.factors[0].values(frame, slice(None)).any()]
-        if not present or (y.min() == y.max() and self.plan.outcome.model != COX):
+        present = [column for column in self.columns if _occurs(column, frame)]
+        is_outcome_constant = y.min() == y.max() and self.plan.outcome.model != COX  # survival times still differ
+        if not present or is_outcome_constant:
             return slots, False
-        # As the last columns, they are the aliased ones if the reference is absent or a covariate says the same.
+        # A fit drops each column that follows from earlier ones. The treatment comes last, so that it gets no estimate,
+        # rather than a misleading one, if its reference level is absent here or a covariate says the same.
         others = [column for column in self.design.columns if column not in self.columns]
         fit = fit_alone(self.plan, replace(self.design, columns=(*others, *present)), frame)
         effects = [fit.effect(len(others) + position) for position in range(len(present))]
@@ -161,8 +173,19 @@ class SiteEstimates(Task):
             if _has_standard_error(effect):
                 figures = effect.estimate, effect.standard_error, effect.degrees_of_freedom or 0
                 slots[self.columns.index(column)] = _Status.ESTIMATED, *figures
-        is_adjusted = any(column.factors and position not in fit.reasons for position, column in enumerate(others))
+        estimated = [column for position, column in enumerate(others) if position not in fit.reasons]
+        is_adjusted = any(column.factors for column in estimated)  # the intercept has no factors
         return slots, is_adjusted
+
+
+def _has_at_most_two_values(y: Floats) -> bool:
+    return bool(np.isin(y, (y.min(), y.max())).all())
+
+
+def _occurs(column: Column, frame: Frame) -> bool:
+    """Return whether some row of a site has the treatment that a column stands for."""
+    (treatment,) = column.factors
+    return bool(treatment.values(frame, slice(None)).any())
 
 
 def _has_standard_error(effect: Effect) -> bool:

@@ -27,22 +27,24 @@ def site_design(plan: Plan) -> Design:
     """Return the columns of the formula at one site, where ``.site`` is the intercept and ``age:.site`` is ``age``."""
     without_site = (tuple(variable for variable in term if variable.key != SITE) for term in plan.formula.terms)
     terms = [term for term in dict.fromkeys(without_site) if term]
-    terms.sort(key=len)
+    terms.sort(key=len)  # main effects before interactions
     variables = (variable for term in terms for variable in term)
     levels = {variable.key: plan.levels(variable) for variable in variables if variable.key in plan.factors}
     columns = coded_columns(terms, levels, has_intercept=True, worded=plan.worded)
     if plan.outcome.model not in (COX, ORDINAL):  # these have a baseline in place of the intercept
-        columns = (Column(), *columns)
+        intercept = Column()
+        columns = (intercept, *columns)
     return Design(columns, plan.formula.offsets)
 
 
 def fit_alone(plan: Plan, design: Design, frame: Frame) -> Estimates:
     """Return the model of a site's rows, with robust errors if the study has them."""
     standardisation = Standardisation(design, len(frame), centres=True)
-    standardised = standardisation.standardised(_run(standardisation, frame))
+    standardised = standardisation.standardised(_run_locally(standardisation, frame))
     fit = _fit(plan, standardised, frame)
-    fit = replace(fit, rows=len(frame), is_robust=plan.parameters.robust or plan.formula.cluster is not None)
-    return fit.estimates(_run(fit, frame))
+    is_robust = plan.parameters.robust or plan.formula.cluster is not None
+    fit = replace(fit, rows=len(frame), is_robust=is_robust)
+    return fit.estimates(_run_locally(fit, frame))
 
 
 def _fit(plan: Plan, design: Design, frame: Frame) -> NewtonFit:
@@ -54,12 +56,13 @@ def _fit(plan: Plan, design: Design, frame: Frame) -> NewtonFit:
     if outcome.model == ORDINAL:
         codes, counts = np.unique(frame.codes(outcome.variable, outcome.levels), return_counts=True)
         local_outcome = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))
-        return NewtonFit(OrdinalLikelihood(design, local_outcome, counts.tolist(), float(offset.mean())), len(frame))
-    intercept = site_intercept(frame, outcome, offset) or 0.0
-    return NewtonFit(GlmLikelihood(design, outcome, intercept), len(frame))
+        likelihood = OrdinalLikelihood(design, local_outcome, counts.tolist(), mean_offset=float(offset.mean()))
+        return NewtonFit(likelihood, rows=len(frame))
+    intercept = site_intercept(frame, outcome, offset) or 0.0  # the fit starts from 0 if the best intercept is infinite
+    return NewtonFit(GlmLikelihood(design, outcome, intercept), rows=len(frame))
 
 
-def _run(task: Task, frame: Frame) -> Memory:
+def _run_locally(task: Task, frame: Frame) -> Memory:
     """Take all steps of a task with this site as the only one. A fit ends after `MAX_STEPS` at the latest."""
     memory: Memory = {}
     while DONE not in memory:

@@ -4,6 +4,8 @@ It applies if the formula has ``Surv()``. Once the sites have summarised their f
 of all sites, and then for a *life table*: the events and the rows at risk at each of these times, in each group of the
 parameter ``by``. That gives Kaplan-Meier curves and the log-rank test. After the main fit, one more task tests whether
 the hazards are proportional. Whatever a site's policy rules out is left out with a note.
+
+A *task* is a computation over several rounds. The *plan* has the formula, and each task's results as its *memory*.
 """
 
 from collections.abc import Iterator, Mapping
@@ -20,6 +22,7 @@ from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, Surv
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
+from fedjob_workloads._studies.regression.fit import has_converged
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.sections.regression import MAIN
@@ -49,11 +52,12 @@ class SurvivalSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self.plan.is_done(FOLLOW_UP):
             return {}
-        if self.plan.memory(MAIN).get(OVERFLOWS, 0) >= MAX_OVERFLOWS:
+        overflows = self.plan.memory(MAIN).get(OVERFLOWS, 0)
+        if overflows >= MAX_OVERFLOWS:
             problem = "the hazard ratios grow without limit: the terms predict the order of the events (separation)"
             raise AlgorithmError(f"{problem}; use fewer, none that follows from the time, and look for extreme values")
         tasks = {
-            EVENT_TIMES: None if self._obstacle else self._model.event_times,
+            EVENT_TIMES: None if self._obstacle_to_curves else self._model.event_times,
             LIFE_TABLE: self._life_table,
             PROPORTIONALITY: self._proportionality,
         }
@@ -64,7 +68,7 @@ class SurvivalSection(Section):
         if self.plan.formula.time is None:
             return {}
         ticks = tuple(map(plain_time, self.plan.memory(LIFE_TABLE).get("ticks", ())))
-        tests = tuple(test for _, test in self._tests if test)
+        tests = tuple(test for _, test in self._proportionality_tests if test)
         survival = Survival(curves=self._curves, ticks=ticks, log_rank=self._log_rank, proportional_hazards=tests)
         return {"survival": survival}
 
@@ -72,14 +76,14 @@ class SurvivalSection(Section):
     def warnings(self) -> Iterator[str]:
         if self.plan.formula.time is None:
             return
-        if self._flag("loses-events") and self.plan.is_done(EVENT_TIMES):
+        if self._any_site_reports("loses-events") and self.plan.is_done(EVENT_TIMES):
             problem = "rows that start and stop within one step of timeGrid are left out with their events"
             yield f"{problem}, which is a bias if a patient has several rows; use a finer grid, or exact times"
         if names := self._non_proportional_terms():
             problem = f"the hazards are not proportional for {shortened(names, 4)}"
             remedy = f"move a category whose effect you do not need into strata(), or {SEPARATE_PERIODS}"
             yield f"{problem}, so a hazard ratio is an average over time; {remedy}"
-        if self._flag("seems-to-recur"):
+        if self._any_site_reports("seems-to-recur"):
             yield "events seem to recur, which the curves and the standard errors do not allow for; add cluster(id)"
         if any(point.survival == 0 for curve in self._curves for point in curve.points[:-1]):
             yield "a survival curve falls to 0 before other rows enter; begin at a time when more rows are at risk"
@@ -94,29 +98,30 @@ class SurvivalSection(Section):
             is_exact = is_stratified_by_site(formula)
             where = "in the curves, but not in the model" if is_exact else "in the model, its tests and the curves"
             yield f"times are rounded up to multiples of {grid:.15g} (timeGrid) {where}"
-        if untested := [name for name, test in self._tests if not test]:
+        if untested := [name for name, test in self._proportionality_tests if not test]:
             reason = "that needs an estimate, and events at enough different times"
             yield f"proportional hazards are not tested for {shortened(untested, 6)}: {reason}"
-        if formula.cluster and self._tests:
+        if formula.cluster and self._proportionality_tests:
             yield "as in R, the test of proportional hazards ignores the clusters"
         if self._curves:
             yield from self._curve_notes()
         else:
-            reason = self._obstacle or "the events have too many different times; set timeGrid, or widen it"
+            reason = self._obstacle_to_curves or "the events have too many different times; set timeGrid, or widen it"
             yield f"there are no survival curves and no log-rank test: {reason}"
 
     def _curve_notes(self) -> Iterator[str]:
         formula = self.plan.formula
         by = self.plan.selection.by
         if by and not self._levels:
-            if self._flag("small-group"):
+            if self._any_site_reports("small-group"):
                 reason = "a group is too small at a site"
             else:
                 reason = f"it needs 1 to {MAX_CURVES} groups"
             yield f"the survival curve is not split by {by.text}: {reason}"
-        if self._points.sum() > sum(len(curve.points) for curve in self._curves):
+        if self._points_by_group.sum() > sum(len(curve.points) for curve in self._curves):
             yield "the curves keep only some of their points, but medians and tests use all; timeGrid gives fewer times"
-        if formula.start and not (formula.cluster and formula.cluster.columns):
+        knows_patients = formula.cluster and formula.cluster.columns  # cluster(id), as opposed to cluster(.site)
+        if formula.start and not knows_patients:
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
         if formula.cluster:
             yield "the curves and the log-rank test ignore the clusters: each row counts as independent"
@@ -126,15 +131,15 @@ class SurvivalSection(Section):
             yield "there is no log-rank test: at no event can two groups be compared"
 
     def _non_proportional_terms(self) -> list[str]:
-        if not self._tests:
+        if not self._proportionality_tests:
             return []
-        *term_tests, (_, global_test) = self._tests
+        *term_tests, (_, global_test) = self._proportionality_tests
         names = [name for name, test in term_tests if test and test.p * len(term_tests) < CLEARLY_VIOLATED]
         if not names and global_test and global_test.p < CLEARLY_VIOLATED:
             return ["the terms together"]
         return names
 
-    def _flag(self, name: str) -> bool:
+    def _any_site_reports(self, name: str) -> bool:
         """Return whether any site has raised a flag in its summary of the follow-up."""
         return bool(self.plan.memory(FOLLOW_UP)[name])
 
@@ -143,9 +148,9 @@ class SurvivalSection(Section):
         return CoxModel(self.plan)
 
     @property
-    def _obstacle(self) -> str | None:
+    def _obstacle_to_curves(self) -> str | None:
         """The reason why the sites are not asked for curves, if there is one."""
-        if self._flag("recurs"):
+        if self._any_site_reports("recurs"):
             return "patients stay at risk after an event; for the time to the first one, select its rows with a subset"
         if not self._model.may_sum_by_time:
             return f"a site does not allow sums by the time of each event; {USE_GRID}, or {ALLOW}"
@@ -155,7 +160,7 @@ class SurvivalSection(Section):
     def _levels(self) -> Levels:
         """The groups that get a curve each; empty if there is one curve for all rows."""
         by = self.plan.selection.by
-        if by is None or self._flag("small-group"):
+        if by is None or self._any_site_reports("small-group"):
             return ()
         levels = self.plan.levels(by)
         return levels if len(levels) <= MAX_CURVES else ()
@@ -163,17 +168,17 @@ class SurvivalSection(Section):
     @cached_property
     def _life_table(self) -> LifeTable | None:
         """The task that counts for the curves, once the event times are known and if an upload can hold its sums."""
-        if self._obstacle:
+        if self._obstacle_to_curves:
             return None
         timeline = self._model.event_times.timeline
         if timeline is None:
             return None
         table = LifeTable(self.plan, timeline, self._levels)
-        size = sum(np.prod(channel.shape) for channel in table.ask({}).values())
+        size = sum(np.prod(total.shape) for total in table.ask(memory={}).values())
         return table if size <= MAX_EXACT else None
 
     @property
-    def _points(self) -> Any:
+    def _points_by_group(self) -> Any:
         """The number of times with an event in each group."""
         return np.count_nonzero(self.plan.memory(LIFE_TABLE)["events"], axis=1)
 
@@ -181,12 +186,12 @@ class SurvivalSection(Section):
     def _curves(self) -> tuple[SurvivalCurve, ...]:
         if self._life_table is None:
             return ()
-        groups = self._levels or (None,)
+        groups = self._levels or (None,)  # None stands for all rows
         memory = self.plan.memory(LIFE_TABLE)
         most_points = self._most_points(len(groups))
         curves = []
         for position, group in enumerate(groups):
-            counts = {name: memory[name][position] for name in self._life_table.ask({})}
+            counts = {name: memory[name][position] for name in self._life_table.ask(memory={})}
             curves.append(survival_curve(group, self._life_table.times, counts, most_points))
         return tuple(curves)
 
@@ -196,7 +201,9 @@ class SurvivalSection(Section):
         coefficients = len(self.plan.design)
         table_cells = len(self.plan.selection.variables) * (groups + 2)
         room = max(MAX_POINTS - 5 * coefficients - table_cells, 200)
-        total_by_limit = np.minimum.outer(np.arange(1, room + 1), self._points).sum(axis=1)
+        # With curves of 50 and 400 points and room for 200, the limit is 150: the short curve keeps all its points.
+        limits = np.arange(1, room + 1)
+        total_by_limit = np.minimum.outer(limits, self._points_by_group).sum(axis=1)
         return int(np.searchsorted(total_by_limit, room, "right"))
 
     @cached_property
@@ -211,15 +218,14 @@ class SurvivalSection(Section):
     def _proportionality(self) -> Proportionality | None:
         """The task that tests for proportional hazards, once the main fit has converged."""
         plan = self.plan
-        if "covariance" not in plan.memory(MAIN) or not plan.formula.terms:
+        if not has_converged(plan.memory(MAIN)) or not plan.formula.terms:
             return None
         typical_time = float(plan.memory(FOLLOW_UP)["time"]) or 1.0
-        return Proportionality(
-            replace(self._model.likelihood(plan.design), typical_time=typical_time), plan.memory(MAIN)
-        )
+        likelihood = replace(self._model.likelihood(plan.design), typical_time=typical_time)
+        return Proportionality(likelihood, plan.memory(MAIN))
 
     @cached_property
-    def _tests(self) -> list[tuple[str, HypothesisTest | None]]:
+    def _proportionality_tests(self) -> list[tuple[str, HypothesisTest | None]]:
         """The name and the test of proportional hazards of each term, and last of all terms together."""
         if self._proportionality is None:
             return []

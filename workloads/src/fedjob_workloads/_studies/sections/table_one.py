@@ -4,6 +4,8 @@ It chooses the variables, and runs two tasks: the *moments* give counts, means a
 *quartiles* are searched. A `Samples` stands for one variable in all groups. Group 0 has all rows, and the others are
 the levels of the parameter ``by``. A variable is *measured* if it has other numbers than 0 and 1. If a site has too few
 patients in some cell, a variable is shown only overall or not at all, and a note says so.
+
+The *plan* has the formula, the levels of each variable by its *key* (its normalised text), and each task's results.
 """
 
 import math
@@ -49,9 +51,9 @@ class TableOneSection(Section):
         events: dict[int, int] = {}
         characteristics = []
         for samples, table in self._tables.items():
-            if samples.outcome:
+            if samples.outcome:  # its two levels are "no event" and "event"
                 events = {group: int(with_event) for group, (_, with_event) in enumerate(table)}
-            elif len(table):
+            elif len(table):  # the table of a withheld variable is empty
                 characteristics.append(self._characteristic(samples))
         groups = tuple(
             Group(level=level, rows=rows, events=events.get(group))
@@ -61,7 +63,8 @@ class TableOneSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        if (by := self.plan.selection.by) and len(self._groups) < 2:
+        by = self.plan.selection.by
+        if by and len(self._groups) < 2:
             yield f"by: {by.text} has fewer than two values in the analysed rows, so no groups are compared"
 
     @override
@@ -88,7 +91,8 @@ class TableOneSection(Section):
     @cached_property
     def _groups(self) -> Mapping[str, int]:
         """The number of rows with each level of ``by``."""
-        if (by := self.plan.selection.by) is None:
+        by = self.plan.selection.by
+        if by is None:
             return {}
         if by.key not in self.plan.level_rows or len(self.plan.level_rows[by.key]) > MAX_GROUPS:
             raise FormulaError(f"by: {by.text} has dates, or more than {MAX_GROUPS} values; name a column of groups")
@@ -104,6 +108,7 @@ class TableOneSection(Section):
         plan = self.plan
         nodes = [node for variable in plan.formula.variables for node in self._shown_for(variable)]
         nodes += map(column, plan.parameters.describe)
+        # Leave out the column of the groups, the time of entry and all dates. The outcome stays even if it is `by`.
         hidden = {node.key for node in (plan.selection.by, plan.formula.start) if node}
         hidden.discard(plan.formula.outcome.key)
         hidden |= plan.dates
@@ -119,7 +124,8 @@ class TableOneSection(Section):
             yield from columns
         has_dates = any(node.key in plan.dates for node in columns)
         is_response = variable in (plan.formula.outcome, plan.formula.time)
-        if is_computed and (variable.key in plan.factors or has_dates or is_response):
+        says_more = variable.key in plan.factors or has_dates or is_response
+        if is_computed and says_more:
             yield variable
 
     @cached_property
@@ -133,7 +139,7 @@ class TableOneSection(Section):
             if levels or node.key not in plan.factors:  # the sites may have withheld all levels of a factor
                 variables.append(Samples(node, levels, by, groups))
         if plan.outcome.events:
-            variables.append(Samples(plan.formula.outcome, (NO, YES), by, groups, plan.outcome))
+            variables.append(Samples(plan.formula.outcome, (NO, YES), by, groups, outcome=plan.outcome))
         return Moments(variables)
 
     @cached_property
@@ -155,8 +161,9 @@ class TableOneSection(Section):
         for samples in self._measured:
             for group, (rows, total, squares) in enumerate(self._tables[samples].tolist()):
                 if rows:
+                    mean = total / rows
                     deviation = math.sqrt(squares / rows)
-                    distributions.append(Distribution(samples, group, int(rows), total / rows, deviation))
+                    distributions.append(Distribution(samples, group, int(rows), mean, deviation))
         return distributions
 
     @cached_property
@@ -186,7 +193,8 @@ class TableOneSection(Section):
 
     def _role(self, variable: Node) -> Literal["Baseline", "Outcome", "Time"]:
         formula = self.plan.formula
-        if any(variable.columns <= covariate.columns for term in formula.terms for covariate in term):
+        covariates = (covariate for term in formula.terms for covariate in term)
+        if any(variable.columns <= covariate.columns for covariate in covariates):
             return "Baseline"
         if formula.time is not None and variable.columns <= formula.time.columns:
             return "Time"
@@ -195,14 +203,17 @@ class TableOneSection(Section):
         return "Baseline"
 
     def _summary(self, samples: Samples, group: int) -> Summary:
-        size = [self.plan.rows, *self._groups.values()][group]
+        group_sizes = [self.plan.rows, *self._groups.values()]
+        size = group_sizes[group]
         cells = self._tables[samples][group].tolist()
         if samples.levels:
             return Summary(missing=size - sum(cells), counts=cells)
         rows, total, squares = cells
-        if samples not in self._measured:
+        if samples not in self._measured:  # it has only 0 and 1, so its sum counts the ones
             return Summary(missing=size - rows, counts=(rows - total, total))
-        quartiles, _ = self._quartiles.get((samples, group), (None, True))
+        quartiles = None
+        if (samples, group) in self._quartiles:
+            quartiles, _is_exact = self._quartiles[samples, group]
         return Summary(
             missing=size - rows,
             mean=total / rows if rows else None,

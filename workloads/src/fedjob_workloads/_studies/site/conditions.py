@@ -1,7 +1,7 @@
 """Find the conditions in a formula or subset that set a few patients apart, also deep inside a term.
 
-A strict site calls this before it accepts a study. A *small group* has fewer patients than ``sample.cell``.
-The site refuses:
+A site with a strict policy calls this before it accepts a study, with its rows as a `Sample`. A group is *small*, and
+a value is *rare*, if it has fewer patients than ``sample.min_cell``. The site refuses:
 
 - a condition with a small side, as in ``I(age > 97)``, also one that a function hides, as in ``pmax(age, 97)``;
 - two thresholds with a small group between them, as in ``I(age > 60) + I(age > 60.1)``;
@@ -23,7 +23,7 @@ from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_workloads._studies.site.sample import Sample, expressions
-from fedjob_workloads._studies.site.shapes import has_pole, is_computed_number, is_dominated, turns
+from fedjob_workloads._studies.site.shapes import has_pole, is_computed_number, is_dominated, rises_and_falls
 
 _THRESHOLDS: Final = ("<", "<=", ">", ">=")
 _CONDITIONS: Final = (*functions.COMPARISONS, "%in%", "is.na", "&", "|")
@@ -47,8 +47,8 @@ def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
         for part in subset.arguments:
             yield from singling_subset(part, sample)
     elif not _is_plain(subset, sample):
-        is_condition = subset.is_call("!", *_CONDITIONS)
-        yield from singling_variables([subset if is_condition else _compared("!=", subset, 0)], sample)
+        condition = subset if _is_condition(subset) else _compared("!=", subset, 0)  # a number is true unless it is 0
+        yield from singling_variables([condition], sample)
     elif any(_is_guess(node, sample) for node in expressions(subset)):
         yield subset
 
@@ -62,7 +62,8 @@ def singling_variables(variables: Iterable[Node], sample: Sample) -> Iterator[No
         else:
             thresholds += _thresholds(variable, sample)
     for first, second in combinations(thresholds, 2):
-        if abs(first.patients - second.patients) < sample.cell and _enclose_few(first, second, sample):
+        are_close = abs(first.patients - second.patients) < sample.min_cell
+        if are_close and _enclose_few(first, second, sample):
             yield from (first.variable, second.variable)
 
 
@@ -87,22 +88,24 @@ def _is_guess(node: Node, sample: Sample) -> bool:
         result_if_equal = node.is_call("==")
         matching = sample.count(sample.values(node).data == result_if_equal)
     elif node.is_call("%in%"):
-        matching = _patients_with_rarest(node, node.arguments[1], sample)
+        value_list = node.arguments[1]
+        matching = _patients_with_rarest(node, value_list, sample)
     elif node.is_call(*functions.FACTORS) and len(node.arguments) > 1:
         matching = _patients_with_rarest(node, functions.bound(node)["levels"], sample)
     else:
+        # Arithmetic can aim at a value too: 1 / (weight - 83.4) has a pole there.
         return is_computed_number(node) and has_pole(node, sample) and sample.has_rare_values(node)
-    return matching < sample.cell and sample.has_rare_values(node)
+    return matching < sample.min_cell and sample.has_rare_values(node)
 
 
 def _patients_with_rarest(call: Node, value_list: Node, sample: Sample) -> int:
-    """Count the patients who have the rarest of the values that a function lists, up to ``sample.cell``."""
+    """Count the patients who have the rarest of the values that a function lists, up to ``sample.min_cell``."""
     (operand,) = operands(call)
     values = functions.literals(value_list)
     positions = sample.values(operand).positions(operand, values)
     codes = np.nan_to_num(positions, nan=-1).astype(int) + 1  # 0 is any other value
     counts = patients_by_code(codes, sample.patients, len(values) + 1)
-    return int(counts[1:].min(initial=sample.cell))
+    return int(counts[1:].min(initial=sample.min_cell))
 
 
 def _conditions(node: Node, sample: Sample) -> list[Node]:
@@ -110,18 +113,22 @@ def _conditions(node: Node, sample: Sample) -> list[Node]:
     if node.is_call("!"):
         return _numbers_as_conditions(operands(node))
     if node.is_call("ifelse"):
-        return _numbers_as_conditions(operands(node)[:1])
+        test, *_ = operands(node)
+        return _numbers_as_conditions([test])
     if node.is_call("&", "|"):
         return [*_numbers_as_conditions(operands(node)), node]
     if node.is_call("pmin", "pmax", "abs"):
+        # pmin(x, 90) changes the rows with x > 90, pmax(x, 18) those with x < 18, and abs(x) those with x < 0.
         first, *others = operands(node)
         sign = ">" if node.is_call("pmin") else "<"
-        return [_compared(sign, first, others[0] if others else 0)]
+        limit = others[0] if others else 0
+        return [_compared(sign, first, limit)]
     if node.is_call("cut", "ns"):
         (operand,) = operands(node)
         points = functions.breaks(node) if node.is_call("cut") else functions.knots(node)
         sign = ">" if functions.flag(node, "right", default=True) else ">="
-        if not turns(operand, sample):  # the outer points then only bound a scale
+        # The outer points only trim the ends of a scale. But of (weight - 83.4)^2, the lowest picks out a value.
+        if not rises_and_falls(operand, sample):
             points = points[1:-1]
         return [_compared(sign, operand, point) for point in points if np.isfinite(point)]
     return [node] if node.is_call(*_CONDITIONS) else []
@@ -143,11 +150,15 @@ def _compared(sign: str, left: Node, right: Node | float) -> Node:
 
 
 def _has_small_side(condition: Node, sample: Sample) -> bool:
-    """Return whether few patients meet a condition, or fail it. An empty side counts unless it has a plain cause."""
+    """Return whether few patients meet a condition, or few fail it.
+
+    A side without any patient counts too, or a refusal would tell "one" from "none". That is waived if the condition
+    is plain, if one of its operands decides it alone, or if its columns have no rare values.
+    """
     answers = sample.values(condition).data
     smaller_side = min(sample.count(answers == 1), sample.count(answers == 0))
     if smaller_side > 0:
-        return smaller_side < sample.cell
+        return smaller_side < sample.min_cell
     if condition.is_call("&", "|"):  # one operand may decide it alone
         constant_answer = sample.finite(condition).any()
         operand_answers = (sample.finite(operand) != 0 for operand in condition.arguments)
@@ -165,9 +176,10 @@ def _is_plain(condition: Node, sample: Sample) -> bool:
     if condition.is_call(*_THRESHOLDS):
         left, right = condition.arguments
         has_inner_condition = any(map(_is_condition, [*expressions(left), *expressions(right)]))
-        if has_inner_condition or left.columns & right.columns:
+        has_column_on_both_sides = bool(left.columns & right.columns)
+        if has_inner_condition or has_column_on_both_sides:
             return False
-        return not turns(condition, sample)
+        return not rises_and_falls(condition, sample)
     if condition.is_call("==", "!=", "%in%", "is.na"):
         varying = [unwrapped(operand) for operand in operands(condition) if operand.columns]
         return len(varying) == 1 and varying[0].kind == "Column"
@@ -180,7 +192,8 @@ def _thresholds(variable: Node, sample: Sample) -> Iterator[_Threshold]:
             if not condition.is_call(*_THRESHOLDS):
                 continue
             is_above = _above(condition, sample)
-            if 0 < is_above.sum() < len(sample.finite(condition)):
+            has_rows_on_both_sides = 0 < is_above.sum() < len(sample.finite(condition))
+            if has_rows_on_both_sides:
                 yield _Threshold(variable, condition, is_kink=is_computed_number(node), patients=sample.count(is_above))
 
 
@@ -199,7 +212,9 @@ def _enclose_few(first: _Threshold, second: _Threshold, sample: Sample) -> bool:
         return False
     is_same_point = [side.key for side in one.arguments] == [side.key for side in other.arguments]
     splits_ties_alike = one.is_call("<", ">=") == other.is_call("<", ">=")
-    if is_same_point and (splits_ties_alike or first.is_kink or second.is_kink):
+    # Together, age > 60 and age >= 60 set apart the patients of exactly 60. A kink does not.
+    separates_ties = not (splits_ties_alike or first.is_kink or second.is_kink)
+    if is_same_point and not separates_ties:
         return False
     is_between = _above(one, sample) ^ _above(other, sample)
-    return sample.count(is_between) < sample.cell and sample.has_rare_values(one)
+    return sample.count(is_between) < sample.min_cell and sample.has_rare_values(one)

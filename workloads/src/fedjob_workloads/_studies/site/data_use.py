@@ -1,7 +1,9 @@
 """Tell the client's general checks how a study uses a table.
 
-The survey's warnings, the hiding of small cells in a report, and a strict site's history of rows all depend on that.
-The answers come from the *frame*: the study's variables in the complete rows of its subset.
+Three checks ask: the *survey*, which compares the sites' columns before round 1; the hiding of small cells in a report;
+and a strict site's *history*, its record of the rows in earlier jobs, whose sums must not differ by a few patients.
+The answers come from the *frame*: the study's variables in the complete rows of its subset. Columns are named by their
+*keys*, their normalised names.
 """
 
 from collections.abc import Iterator, Sequence
@@ -41,6 +43,7 @@ class StudyDataUse(DataUse):
 
     @override
     def slope_columns(self) -> frozenset[str]:
+        """Return the covariates that enter the model as they are, so that a column of numbers gets a single slope."""
         return frozenset(self._selection.plain) - self._formula.outcome.columns
 
     @override
@@ -63,10 +66,12 @@ class StudyDataUse(DataUse):
 
     @override
     def independent_rows(self, train: Rows) -> Array | None:
+        """Return the rows that the model takes to be of different patients; ``None`` if it allows for clusters."""
         if self._formula.cluster is not None:
             return None
-        if self._formula.start is not None and len(train.numbers):
-            # A patient's intervals are independent until the first event.
+        has_intervals = self._formula.start is not None  # Surv(start, stop, event)
+        if has_intervals and len(train.numbers):
+            # A patient may have many intervals. Only a second event would break the model's assumption.
             return np.asarray(train.numbers[self._likely_events()])
         return train.numbers
 
@@ -94,15 +99,21 @@ class StudyDataUse(DataUse):
 
     @override
     def reported_arms(self) -> Array | None:
+        """Return each row's group in Table 1, by the column that the parameter ``by`` names."""
         by = self._selection.by
         return None if by is None else cells_of([self._frame.values[by.key].data])
 
     @override
     def summed_groups(self, train: Rows, inputs: Sequence[Column]) -> Iterator[Array]:
+        """Yield the groups of rows whose sums the model's columns show."""
         return ModelColumns(self._frame).groups()
 
     def _likely_events(self) -> Array:
-        """Guess the rows with an event. Only all sites together show whether 1 means none, so a constant 1 does."""
+        """Guess the rows with an event: those with a stated ``positive`` value, or else above the lowest value.
+
+        The outcome may be coded as 0 and 1, or as 1 and 2, which only all sites together show. A site that has nothing
+        but ones therefore counts no event.
+        """
         outcome = self._formula.outcome
         values = self._frame.values[outcome.key]
         if self._study.positive:

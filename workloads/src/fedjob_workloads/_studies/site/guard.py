@@ -1,12 +1,15 @@
 """Decide from a site's rows whether it takes part in a study.
 
-A member accepts a study only with a strict policy. Its `StrictRules` then run at three moments:
+A site that has a policy accepts a study only if that is strict. Its `StrictRules` then run at three moments:
 
 1. ``screen`` checks the formula's expressions while the table is read, before any of them can fail on a row.
 2. ``check`` checks the columns of the model, before the site has sent anything.
 3. ``check_levels`` checks the categories that the server sends after the survey.
 
 As in every job, the site also checks the columns of its file, and compares the rows with those of earlier jobs.
+
+The *survey* pools the sites' summaries of their columns before round 1, and its result is the *preparation*. The
+*frame* has the rows that the study analyses, and the *offer* is what the site's policy allows for this table.
 """
 
 from collections.abc import Callable
@@ -37,16 +40,18 @@ class StudyGuard(TableGuard):
         assert source.strict_rules is not None
         site = source.site
         try:
-            source.strict_rules.check(site.frame, small_groups(site, site.train, usable(site), offer))
+            columns_with_small_groups = small_groups(site, site.train, usable(site), offer)
+            source.strict_rules.check(site.frame, columns_with_small_groups)
         except FormulaError as error:
             raise ColumnError(str(error)) from None
-        if not len(site.frame):  # the rules have allowed that, and all sums are zero
+        # The rules have let this site take part without any row, so the later checks must not demand one.
+        if not len(site.frame):
             source.limits = source.limits.model_copy(update={"min_rows": 0})
 
     @override
     def check_model(self, preparation: Preparation, training_rows: Callable[[], Rows], dataset: Dataset) -> None:
         """Check the server's columns and levels. The rows follow from the formula, so no model can change them."""
-        self._check_declared(preparation)
+        self._check_declared(preparation)  # refuses a column that privacy.columns does not list
         if self.source.strict_rules:
             self.source.strict_rules.check_levels(self.source.site.frame, preparation)
 

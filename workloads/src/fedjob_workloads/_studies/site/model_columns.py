@@ -4,6 +4,9 @@ A strict site does this before it has sent anything, so the levels of other site
 the study's variables in its complete rows. A *factor* is a variable with categories or with only two values. A *table*
 is a tuple of factors, such as (arm, sex), and its *cells* are the combinations of their values. A cell is small if it
 has fewer patients than ``statistics.minCell``.
+
+``by`` is the column whose groups Table 1 compares. A row's *concealment* is 1 minus its leverage: near 0, some weighted
+sum of the model's columns is zero in all other rows, so the study's sums would show that row's values.
 """
 
 import math
@@ -23,6 +26,7 @@ from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
+from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.possible_cells import has_all_possible_cells
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.site.shapes import is_computed_number
@@ -32,7 +36,7 @@ LOST_CONCEALMENT: Final = 1e-4
 
 
 class ModelColumns:
-    """The columns and groups of a frame that has rows. Its members raise `FormulaError`."""
+    """The columns and groups of a frame that has rows. Any use may raise `FormulaError`."""
 
     def __init__(self, frame: Frame) -> None:
         self._frame = frame
@@ -47,11 +51,11 @@ class ModelColumns:
     def parameters(self) -> int:
         """The number of coefficients to which this site contributes."""
         if self._frame.selection.parameters.model == ORDINAL:
-            intercepts = len(self._levels(self._formula.outcome)) - 1
+            intercepts = len(self._levels(self._formula.outcome)) - 1  # the thresholds between its levels
         elif self._formula.time is None:
             intercepts = 1
         else:
-            intercepts = 0
+            intercepts = 0  # a Cox model has none
         return len(self._columns) + intercepts
 
     def groups(self) -> Iterator[Array]:
@@ -88,7 +92,8 @@ class ModelColumns:
             return True
         if with_computed > LOST_CONCEALMENT or not computed:
             return False
-        # An outlier is badly concealed anyway, and more so in a mild power. Only a loss beyond that is the job's doing.
+        # An outlier is badly concealed even without computed terms, and a power such as age^4 raises its concealment
+        # to about that power. The job is refused only if its terms cost much more than that.
         plain_columns = [column for column in columns if set(column.term).isdisjoint(computed)]
         return with_computed < LOST_CONCEALMENT * self._concealment(plain_columns) ** 4
 
@@ -108,7 +113,7 @@ class ModelColumns:
         def blocks() -> Iterator[Array]:
             return (matrix for _, matrix in design.blocks(self._frame))
 
-        return concealment(blocks, self.sample.cell, self.sample.patients)
+        return concealment(blocks, self.sample.min_cell, self.sample.patients)
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
@@ -126,7 +131,7 @@ class ModelColumns:
                 for position in range(len(levels)):
                     yield Column((Factor(variable, levels, position),))
             elif np.isfinite(self._frame.values[variable.key].data).all():
-                yield Column((Factor(variable, (), 0),))
+                yield Column((Factor(variable),))
 
     def _has_levels(self, variable: Node) -> bool:
         return self._frame.values[variable.key].kind == "Category"
@@ -137,17 +142,22 @@ class ModelColumns:
         codes = np.unique(values.data[~np.isnan(values.data)])
         return tuple(values.levels[int(code)] for code in codes)
 
+    def _values(self, node: Node) -> Values:
+        """Return a variable of the frame, or compute a part of one."""
+        return self._frame.values.get(node.key) or self.sample.values(node)
+
     def _is_factor(self, node: Node) -> bool:
-        values = self._frame.values.get(node.key) or self.sample.values(node)
+        values = self._values(node)
         return values.kind in ("Category", "Logical") or is_binary(values.data)
 
     def _factors(self, nodes: Iterable[Node]) -> Term:
         return tuple(filter(self._is_factor, distinct(nodes)))
 
     def _codes(self, node: Node) -> Array:
-        values = self._frame.values.get(node.key) or self.sample.values(node)
-        if node == self._formula.outcome and (positive := self._frame.selection.parameters.positive):
-            return np.asarray(np.isnan(values.positions(node, positive)))
+        values = self._values(node)
+        event_values = self._frame.selection.parameters.positive
+        if node == self._formula.outcome and event_values:  # the sums then only tell events from all other values
+            return np.asarray(np.isnan(values.positions(node, event_values)))
         return values.data
 
     @cached_property
@@ -173,7 +183,8 @@ class ModelColumns:
         With ``arm:age`` and ``sex`` in a model, the sum of their product is the total age of one arm's men.
         """
         by = distinct([self._by])
-        modelled_tables = [table for table in self._named_tables if table != by or by in self._terms]
+        is_by_modelled = by in self._terms
+        modelled_tables = [table for table in self._named_tables if table != by or is_by_modelled]
         for term in self._products:
             factors = self._factors(term)
             has_factors_and_numbers = 0 < len(factors) < len(term)
@@ -197,10 +208,10 @@ class ModelColumns:
         cells = cells_of(map(self._codes, factors))
         sizes = patients_by_code(cells, self.sample.patients)
         cluster = self._formula.cluster
-        if cluster and cluster.columns:  # the visits of one patient are no group
+        if cluster and cluster.columns:  # a cell also needs enough clusters, since each may be one patient
             cluster_counts = patients_by_code(cells, self._frame.clusters.astype(np.uint64))
             sizes = np.minimum(sizes, cluster_counts)
-        return bool(sizes.min() < self.sample.cell) or self._is_missed_guess(factors)
+        return bool(sizes.min() < self.sample.min_cell) or self._is_missed_guess(factors)
 
     def _is_missed_guess(self, factors: Term) -> bool:
         """Return whether the job's own conditions meet in no row although they could.

@@ -3,6 +3,10 @@
 The survey sees only the rows that a subset keeps, so it misses a site whose ``weight > 50`` is in pounds. After the
 survey, each site therefore sends an *outline*. For each such *input* of the study, it has flags, rounded quartiles,
 and short hashes of the common values. No quartiles leave if the policy forbids them or the patients are too few.
+
+The *survey* pools the sites' summaries of their columns before round 1. The *frame* has the rows that the file
+*offers*, and marks those that the study *analyses*. ``limits.min_cell`` is the fewest patients that the site allows in
+a group.
 """
 
 import logging
@@ -31,6 +35,7 @@ from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
 MOST_VALUES: Final = 30
 """With more common values, some differ between sites by chance, and their hashes coincide."""
 MOST_CODES: Final = 7
+"""A column with up to so many different numbers is taken for codes, such as 1 and 2, and not for measurements."""
 ROUNDING_STEPS: Final = 8
 """The interquartile range spans between this many steps of the rounding, and twice as many."""
 
@@ -46,7 +51,7 @@ def site_outline(frame: Frame, inputs: Sequence[StudyInput], limits: Disclosure,
         if study_input in asked:
             outlines[study_input] = outliner.outline(study_input, expression)
     return SiteOutline(
-        rows=KeptRows(frame.eligible, frame.offered),
+        rows=KeptRows(kept=frame.eligible, offered=frame.offered),
         analysed=len(frame),
         is_partition=is_partition,
         inputs=tuple(outlines.get(study_input, InputOutline()) for study_input in inputs),
@@ -59,7 +64,7 @@ class _Outliner:
     def __init__(self, frame: Frame, limits: Disclosure) -> None:
         self._frame = frame
         self._limits = limits
-        self._common = max(limits.min_cell, MIN_CELL)
+        self._min_common = max(limits.min_cell, MIN_CELL)
         """The number of patients from which a value is common."""
         self._patients = frame.offered_patients
         self._is_analysed = np.zeros(frame.offered, dtype=bool)
@@ -70,7 +75,8 @@ class _Outliner:
             return InputOutline(censors_several_codes=self._censors_several_codes(node))
         columns = self._frame.columns
         has_dates = all(columns[key].kind == "Date" for key in node.columns)
-        if not has_dates and study_input.kind not in (InputKind.SUBSET_COLUMN, InputKind.TERM):
+        needs_dates = study_input.kind not in (InputKind.SUBSET_COLUMN, InputKind.TERM)
+        if needs_dates and not has_dates:
             return InputOutline()
         values = evaluate(node, columns)
         if values.kind == "Date":
@@ -82,26 +88,32 @@ class _Outliner:
         return self._of_numbers(np.where(self._is_analysed, values.data, np.nan))
 
     def _of_subset_column(self, node: Node, values: Values, named_values: Sequence[str]) -> InputOutline:
-        if not all(map(is_number, values.levels)):
+        has_words = not all(map(is_number, values.levels))
+        if has_words:
             return InputOutline(**self._value_hashes(node, values, named_values))
         numbers = values.numbers(node)
-        is_code = np.isin(numbers, missing_codes(numbers[np.isfinite(numbers)]))
-        fields: dict[str, object] = {"has_missing_code": self._may_flag(node, is_code)}
+        is_missing_code = np.isin(numbers, missing_codes(numbers[np.isfinite(numbers)]))
+        fields: dict[str, object] = {"has_missing_code": self._may_flag(node, is_missing_code)}
         sample = self._sample(numbers)
-        fields["is_constant"] = bool(len(sample) >= 4 * self._common and sample[0] == sample[-1])
+        is_large = len(sample) >= 4 * self._min_common
+        fields["is_constant"] = bool(is_large and sample[0] == sample[-1])  # the sample is sorted
         if len(np.unique(sample)) <= MOST_CODES:
-            fields["coding"] = _coding(sample, self._common)
+            fields["coding"] = _coding(sample, self._min_common)
             fields |= self._value_hashes(node, values, named_values)
         return self._of_numbers(numbers).model_copy(update=fields)
 
     def _of_numbers(self, numbers: Array) -> InputOutline:
         sample = self._sample(numbers)
-        if not self._limits.allow_quantiles or len(sample) < 4 * self._limits.min_cell:
+        has_small_quarters = len(sample) < 4 * self._limits.min_cell
+        if not self._limits.allow_quantiles or has_small_quarters:
             return InputOutline(is_withheld=bool(len(self._frame)))
         return InputOutline(quartiles=_rounded_quartiles(sample, self._limits.min_cell))
 
     def _sample(self, numbers: Array) -> Array:
-        """Return one number of each patient, in order, with the extremes moved inwards until a whole cell has each."""
+        """Return one number of each patient, sorted, and with the extremes moved inwards.
+
+        With a ``min_cell`` of 3, the numbers 1 to 7 become 3, 3, 3, 4, 5, 5, 5. Too few patients give none.
+        """
         rows = np.flatnonzero(np.isfinite(numbers))
         if self._patients is not None:
             rows = random_generator(0).permutation(rows)  # first visits are not typical
@@ -120,9 +132,10 @@ class _Outliner:
         category = values.as_category(node)
         places = category.positions(node, named_values)
         named = self._patients_by_code(places, len(named_values))
-        unnamed = self._patients_by_code(np.where(np.isnan(places), category.data, np.nan), len(category.levels))
+        unnamed_codes = np.where(np.isnan(places), category.data, np.nan)
+        unnamed = self._patients_by_code(unnamed_codes, len(category.levels))
         counts = zip((*named_values, *category.levels), (*named, *unnamed), strict=True)
-        common = [key for key, patients in counts if patients >= self._common]
+        common = [key for key, patients in counts if patients >= self._min_common]
         if not 0 < len(common) <= MOST_VALUES:
             return {}
         fewest = self._frame.consent.min_cell
@@ -130,6 +143,7 @@ class _Outliner:
         return {"common_values": _hashes(common), "lacking_values": _hashes(lacking)}
 
     def _censors_several_codes(self, event: Node) -> bool:
+        """Return whether an event such as ``status == 2`` censors several codes; one may be a competing event."""
         (key,) = event.columns
         column = self._frame.columns[key]
         if column.kind != "Number":
@@ -137,7 +151,8 @@ class _Outliner:
         is_censored = self._is_analysed & (evaluate(event, self._frame.columns).data == 0)
         codes = Values(np.where(is_censored, column.data, np.nan)).as_category(event)
         patients = self._patients_by_code(codes.data, len(codes.levels))
-        return 1 < sum(count >= self._limits.min_cell for count in patients) <= MOST_CODES
+        common_codes = sum(count >= self._limits.min_cell for count in patients)
+        return 1 < common_codes <= MOST_CODES
 
     def _may_flag(self, node: Node, has_placeholder: Array) -> bool:
         """Return whether enough patients enter the analysis with a placeholder. Only the site's log tells of fewer."""
@@ -157,15 +172,22 @@ def _hashes(keys: Sequence[str]) -> tuple[int, ...]:
     return tuple(sorted({*map(value_hash, keys)}))
 
 
-def _coding(sample: Array, common: int) -> tuple[int, int] | None:
-    """Return the first and last code. A few patients on a longer scale lack one of these by chance."""
+def _coding(sample: Array, min_common: int) -> tuple[int, int] | None:
+    """Return the lowest and highest code, such as 1 and 2, if the numbers clearly follow a usual coding."""
     codes, patients = np.unique(sample, return_counts=True)
-    if len(codes) < 2 or (codes % 1).any() or len(sample) < ENOUGH_ROWS * (len(codes) - 1):
+    if len(codes) < 2:
+        return None
+    has_fractions = (codes % 1).any()
+    # A small sample of a scale from 0 to 3 may lack the 0 by chance, and would seem to be coded from 1.
+    is_too_small = len(sample) < ENOUGH_ROWS * (len(codes) - 1)
+    if has_fractions or is_too_small:
         return None
     coding = (int(codes[0]), int(codes[-1]))
-    if coding not in CODINGS or (codes[0] < 0 and 0 in codes):
+    passes_through_zero = codes[0] < 0 and 0 in codes  # -1, 0 and 1 are not the two codes -1 and 1
+    if coding not in CODINGS or passes_through_zero:
         return None
-    return coding if min(patients[0], patients[-1]) >= common else None
+    are_both_ends_common = min(patients[0], patients[-1]) >= min_common
+    return coding if are_both_ends_common else None
 
 
 def _rounded_quartiles(sample: Array, min_cell: int) -> Quartiles | None:
@@ -177,7 +199,8 @@ def _rounded_quartiles(sample: Array, min_cell: int) -> Quartiles | None:
     numbers, patients = np.unique(sample, return_counts=True)
     if len(numbers) < 3:
         return None
-    # Mid-quantiles, since ordinary ones of whole numbers jump by chance.
+    # Each number stands at the middle of its patients' ranks, with straight lines between. An ordinary median of
+    # whole numbers would jump from 2 to 3 with a single patient.
     shares = (np.cumsum(patients) - patients / 2) / len(sample)
     lower, median, upper = np.interp([0.25, 0.5, 0.75], shares, numbers).tolist()
     largest_step = (upper - lower) / ROUNDING_STEPS
@@ -185,6 +208,7 @@ def _rounded_quartiles(sample: Array, min_cell: int) -> Quartiles | None:
         return None
     step = 2.0 ** math.floor(math.log2(largest_step))
     rounded_patients = len(sample) // min_cell * min_cell
+    # `mean_quartiles` divides by the patients again, and rejects figures that are out of range.
     weighted_median = rounded_patients * step * round(median / step)
     weighted_range = rounded_patients * step * round((upper - lower) / step)
     return mean_quartiles(rounded_patients, weighted_median, weighted_range)

@@ -16,6 +16,7 @@ _YEAR: Final = 365.25
 _TAIL: Final = 10
 """The number of extreme dates whose spacing shows how far a further one may lie."""
 _HEAP: Final = 3
+"""The fewest rows on one date that form a *heap*, as a placeholder does."""
 
 
 def _day(year: int, month: int, day: int) -> int:
@@ -36,11 +37,12 @@ def is_placeholder_date(days: Array) -> Array:
     if not len(dates):
         return np.zeros(len(days), dtype=bool)
     is_origin = np.isin(dates, _ORIGINS)
-    # Only the year of a birth may be known, so the heap must exceed that of any other day.
-    is_placeholder = is_origin & (rows >= max(MIN_CELL, 4 * rows[~is_origin].max(initial=0)))
+    # If only the years of birth are known, every 1 January is frequent. So an origin must far exceed all other days.
+    most_rows_elsewhere = rows[~is_origin].max(initial=0)
+    is_placeholder = is_origin & (rows >= max(MIN_CELL, 4 * most_rows_elsewhere))
     is_placeholder |= (dates < _EARLIEST) | (dates > _LATEST)
     latest = _count_isolated(dates, rows)
-    earliest = _count_isolated(-dates[::-1], rows[::-1])
+    earliest = _count_isolated(-dates[::-1], rows[::-1])  # mirrored, so that the earliest come last
     is_placeholder[len(dates) - latest :] = True
     is_placeholder[:earliest] = True
     return np.asarray(np.isin(days, dates[is_placeholder]))
@@ -48,19 +50,25 @@ def is_placeholder_date(days: Array) -> Array:
 
 def _count_isolated(dates: Array, rows: Array) -> int:
     """Return how many of the last dates lie apart from the others, given ascending dates with their rows."""
-    for first in np.flatnonzero(np.diff(dates) > 5 * _YEAR) + 1:
+    after_long_pauses = np.flatnonzero(np.diff(dates) > 5 * _YEAR) + 1
+    for first in after_long_pauses:  # `first` is also the number of dates before the pause
         beyond = len(dates) - int(first)
-        if first < 3 or beyond >= first:
+        if first < 3 or beyond >= first:  # most dates must come before it, and at least three
             continue
         distance = dates[first] - dates[first - 1]
         tail = dates[:first][-_TAIL:]
-        # The step from the largest value of an exponential tail to the next is about the mean excess in that tail.
-        steps = distance / (tail.mean() - tail[0])
+        # If dates thin out exponentially, the next one is expected about as far beyond the last as the tail's mean is
+        # beyond its beginning.
+        expected_step = tail.mean() - tail[0]
+        steps = distance / expected_step
         if first < _TAIL and distance < 50 * _YEAR:  # few dates say little about their spacing
             continue
-        is_heap = beyond <= 2 and rows[first:].max() >= max(_HEAP, 2 * rows[:first][-_TAIL:].max())
-        if is_heap and steps > 1.5 and steps * rows[first:].sum() > 10:
-            return beyond
-        if distance > 25 * _YEAR and steps > 10:
+        most_rows_in_tail = rows[:first][-_TAIL:].max()
+        rows_beyond = rows[first:]
+        is_heap = beyond <= 2 and rows_beyond.max() >= max(_HEAP, 2 * most_rows_in_tail)
+        # The more rows a heap has, the less distance it needs.
+        is_distant_heap = is_heap and steps > 1.5 and steps * rows_beyond.sum() > 10
+        is_very_distant = distance > 25 * _YEAR and steps > 10
+        if is_distant_heap or is_very_distant:
             return beyond
     return 0

@@ -4,6 +4,9 @@ A strict site refuses a study whose conditions meet in no row, since that may be
 ``relapse == 1``, the condition ``relapse == 1 | died == 1`` always holds. One of their combinations, or *cells*, is
 empty at any site, and so answers no guess. To find the possible cells, the conditions are evaluated on synthetic rows
 with every combination of their inputs.
+
+The `Sample` has the site's rows. An input's *domain* is the values that the synthetic rows give it. A value is *rare*
+if too few patients have it; no domain lists one, so that the answer confirms no guess.
 """
 
 import math
@@ -29,9 +32,10 @@ def has_all_possible_cells(factors: Sequence[Node], sample: Sample) -> bool:
     sizes = [len(values.data) for values in inputs.domains.values()]
     if not inputs.are_complete or math.prod(sizes) > MAX_COMBINATIONS:
         return False
-    positions = np.indices(sizes).reshape(len(sizes), -1)
+    positions = np.indices(sizes).reshape(len(sizes), -1)  # (inputs, combinations)
     columns = {key: values.of(rows) for (key, values), rows in zip(inputs.domains.items(), positions, strict=True)}
-    return _cells(expressions, Sample(columns, 1)) <= _cells(factors, sample)
+    possible_cells = _cells(expressions, Sample(columns, min_cell=1))
+    return possible_cells <= _cells(factors, sample)
 
 
 def _cells(factors: Sequence[Node], sample: Sample) -> set[tuple[float, ...]]:
@@ -46,8 +50,10 @@ class _Inputs:
     def __init__(self, sample: Sample) -> None:
         self._sample = sample
         self._stand_ins: dict[str, str] = {}
+        """For each test on rare values, the name of the synthetic column of true and false that replaces it."""
         self.domains: dict[str, Values] = {}
         self.are_complete = True
+        """False if a column with rare values is used outside any test, so that it can get no domain."""
 
     def rewritten(self, node: Node) -> Node:
         """Return an expression that reads only the columns in `domains`."""
@@ -65,17 +71,22 @@ class _Inputs:
         has_inner_test = any(part.is_call(*_TESTS) for argument in node.arguments for part in argument.walk())
         if node.is_call(*_TESTS) and not has_inner_test:  # it may hold or not, whatever the other conditions say
             name = self._stand_ins.setdefault(node.key, f"(test {len(self._stand_ins)})")
-            self.domains[min(column(name).columns)] = Values(np.array([0.0, 1.0]), "Logical")
-            return column(name)
+            stand_in = column(name)
+            (key,) = stand_in.columns
+            self.domains[key] = Values(np.array([0.0, 1.0]), "Logical")
+            return stand_in
         arguments = tuple(map(self.rewritten, node.arguments))
         return Node(kind=node.kind, name=node.name, arguments=arguments, keywords=node.keywords)
 
     def _is_threshold(self, node: Node) -> bool:
         kinds = sorted(unwrapped(argument).kind for argument in node.arguments)
-        is_comparison = node.is_call(*COMPARISONS) and kinds == ["Column", "Number"]
-        return is_comparison and self._sample.columns[min(node.columns)].kind == "Number"
+        if not node.is_call(*COMPARISONS) or kinds != ["Column", "Number"]:
+            return False
+        (key,) = node.columns
+        return self._sample.columns[key].kind == "Number"
 
     def _add_threshold(self, comparison: Node) -> None:
+        """For ``age > 60``, add three values to the domain of age: just below 60, 60 itself, and just above."""
         (key,) = comparison.columns
         (threshold,) = (part.number for part in comparison.walk() if part.kind == "Number")
         around = [math.nextafter(threshold, -math.inf), threshold, math.nextafter(threshold, math.inf)]

@@ -1,7 +1,7 @@
-"""The rows on which a strict site tests the expressions of a study.
+"""The rows on which a site with a strict policy tests the expressions of a study.
 
 The rules for formulas compute each part of an expression on a `Sample`, and count the patients whom it sets apart.
-An expression is a tree of `Node`. A value is *rare* if fewer patients have it than a group needs.
+An expression is a tree of `Node`. A value is *rare* if fewer patients have it than ``min_cell``.
 """
 
 from collections.abc import Iterator, Mapping
@@ -30,17 +30,18 @@ class Sample:
     """The columns that a study reads, and the fewest patients that a group may have."""
 
     columns: Mapping[str, Values]
-    cell: int
+    min_cell: int
     patients: Array | None = None
-    """A hash of each row's patient; ``None`` if each row is another."""
+    """A hash of each row's patient; ``None`` if each row is another patient."""
 
     def __len__(self) -> int:
-        return len(next(iter(self.columns.values())).data)
+        any_column = next(iter(self.columns.values()))
+        return len(any_column.data)
 
     def of(self, rows: Any) -> "Sample":
         """Return some of the rows."""
         columns = {key: values.of(rows) for key, values in self.columns.items()}
-        return Sample(columns, self.cell, patients_of(self.patients, rows))
+        return Sample(columns, self.min_cell, patients_of(self.patients, rows))
 
     @property
     def patient_count(self) -> int:
@@ -49,7 +50,7 @@ class Sample:
 
     @property
     def unit(self) -> str:
-        """The word for what `count` counts."""
+        """The word for what `count` counts in a message: patients, or rows if the table names no patients."""
         return counted_unit(self.patients)
 
     def count(self, flags: Array) -> int:
@@ -72,9 +73,9 @@ class Sample:
         """
         data = np.array([self.columns[key].data for key in node.columns])  # (columns, rows)
         is_complete = ~np.isnan(data).any(axis=0)
-        cells = cells_of(data[:, is_complete])
+        cells = cells_of(data[:, is_complete])  # rows with equal values get the same number
         sizes = patients_by_code(cells, patients_of(self.patients, is_complete))
-        return bool((sizes < self.cell).any())
+        return bool((sizes < self.min_cell).any())
 
 
 def expressions(node: Node) -> Iterator[Node]:

@@ -4,10 +4,10 @@ A strict site calls this before it accepts a study. There are three shapes:
 
 - A term is *dominated* if a few patients have nearly all its spread: the sum of ``age^200`` is the oldest patient's.
 - It has a *pole* if it peaks or fails at a value that the job chooses, as ``1 / (weight - 83.4)`` does.
-- It *turns* if it both rises and falls with a column, as ``(weight - 83.4)^2`` does. That is harmless alone, but a
+- It *rises and falls* if it is not monotonic in a column, as ``(weight - 83.4)^2`` does. That is harmless alone, but a
   threshold or a steep function of it picks a value amid the others.
 
-Expressions are trees of `Node`. A group needs ``sample.cell`` patients.
+Expressions are trees of `Node`. A group needs ``sample.min_cell`` patients.
 """
 
 import math
@@ -26,28 +26,32 @@ LOGARITHMS: Final = ("log", "log2", "log10", "log1p")
 MILD_DEGREE: Final = 4
 """Up to this power, a few dominant rows are the usual result of skewed values."""
 MILD_SHARE: Final = 1e-10
-STEEP_SHARE: Final = 0.1
 """The share of the squared deviations that the other rows must keep beside the few most extreme ones."""
+STEEP_SHARE: Final = 0.1
+"""The same share for a term above `MILD_DEGREE`."""
 LARGEST: Final = 1e100
+"""Larger numbers could overflow in the study's sums of products."""
 
 
 def is_dominated(call: Node, sample: Sample) -> bool:
     """Return whether fewer patients than a group needs have nearly all the spread of computed numbers."""
     values = sample.finite(call)
-    few = sample.cell - 1
+    few = sample.min_cell - 1
     patients = patients_of(sample.patients, np.isfinite(sample.values(call).data))
-    if patient_total(len(values), patients) <= few or np.abs(values).max() > LARGEST:
+    are_all_few = patient_total(len(values), patients) <= few
+    if are_all_few or np.abs(values).max() > LARGEST:
         return len(values) > 0
     if patients is None:
         squares = np.square(values - np.median(values))
     else:
-        _, first_rows, owners = np.unique(patients, return_index=True, return_inverse=True)
+        _, first_rows, patient_of_row = np.unique(patients, return_index=True, return_inverse=True)
         median = np.median(values[first_rows])
-        squares = np.bincount(owners, weights=np.square(values - median))
+        squares = np.bincount(patient_of_row, weights=np.square(values - median))
     squares = np.partition(squares, -few)  # one for each patient, with the largest at the end
     if _degree(call) <= MILD_DEGREE:
         required_share = MILD_SHARE
     else:
+        # In a small sample, the few extreme patients rightly hold more of the spread, so less is required.
         share_of_others = 1 - few / len(squares)
         required_share = STEEP_SHARE * share_of_others**2
     return bool(squares[:-few].sum() < required_share * squares.sum())
@@ -59,23 +63,24 @@ def has_pole(call: Node, sample: Sample) -> bool:
         return any(_may_vanish(divisor, sample) for divisor in divisors)
     is_unusual_power = call.is_call("^") and _exponent(call) not in range(MILD_DEGREE + 1)
     if is_unusual_power or call.is_call(*LOGARITHMS, "sqrt", "exp"):
-        return any(turns(operand, sample) for operand in operands(call))
+        return any(rises_and_falls(operand, sample) for operand in operands(call))
     return call.is_call("*") and any(map(_is_extreme, operands(call)))
 
 
-def turns(node: Node, sample: Sample) -> bool:
+def rises_and_falls(node: Node, sample: Sample) -> bool:
     """Return whether some part of an expression both rises and falls with a column."""
-    return any(_turns(part, sample) for part in expressions(node) if is_computed_number(part))
+    return any(_changes_direction(part, sample) for part in expressions(node) if is_computed_number(part))
 
 
 def is_computed_number(node: Node) -> bool:
     """Return whether a node computes numbers, unlike a column, a condition, a factor or parentheses."""
     if node.kind != "Call" or node.is_call("(", "I", "factor", "as.factor", "ordered", "relevel"):
         return False
-    return levels(node, lambda _: None) is None
+    own_levels = levels(node, lambda _: None)  # those that a condition or cut() has, whatever its columns are
+    return own_levels is None
 
 
-def _turns(call: Node, sample: Sample) -> bool:
+def _changes_direction(call: Node, sample: Sample) -> bool:
     """Judge a function of one column by its values, and one of several columns by its form."""
     if len(call.columns) == 1:
         (key,) = call.columns
@@ -88,7 +93,9 @@ def _turns(call: Node, sample: Sample) -> bool:
         return bool(rises and falls)
     parts = operands(call)
     if call.is_call("abs", "^"):
-        return _crosses_zero(parts[0], sample)
+        base = parts[0]
+        return _crosses_zero(base, sample)
+    # Otherwise it takes a column in two operands and more than a linear form, as in age * (weight - age).
     has_each_column_once = sum(len(part.columns) for part in parts) == len(call.columns)
     if has_each_column_once:
         return False
@@ -107,7 +114,7 @@ def _divisors(call: Node) -> Sequence[Node]:
 
 
 def _may_vanish(divisor: Node, sample: Sample) -> bool:
-    return _crosses_zero(divisor, sample) or turns(divisor, sample) or _is_extreme(divisor)
+    return _crosses_zero(divisor, sample) or rises_and_falls(divisor, sample) or _is_extreme(divisor)
 
 
 def _crosses_zero(node: Node, sample: Sample) -> bool:
@@ -125,8 +132,10 @@ def _is_extreme(node: Node) -> bool:
 
 def _exponent(call: Node) -> float:
     """Return the stated exponent of a power; otherwise NaN."""
-    is_stated = call.is_call("^") and len(call.arguments) == 2 and not call.arguments[1].columns
-    return float(evaluate(call.arguments[1], {}).data) if is_stated else math.nan
+    if not call.is_call("^") or len(call.arguments) != 2:
+        return math.nan
+    _, exponent = call.arguments
+    return math.nan if exponent.columns else float(evaluate(exponent, {}).data)
 
 
 def _degree(node: Node) -> float:
@@ -145,5 +154,6 @@ def _degree(node: Node) -> float:
     if has_shifted_divisor or node.is_call("exp"):
         return math.inf
     if node.is_call("^"):
-        return math.inf if math.isnan(exponent) else abs(exponent) * degrees[0]
+        base_degree = degrees[0]
+        return math.inf if math.isnan(exponent) else abs(exponent) * base_degree
     return sum(degrees) if node.is_call("*", "/") else max(degrees)

@@ -2,6 +2,9 @@
 
 The client creates one `StudySource` when it loads the job. In each round, the source hands the algorithm the *frame*:
 the study's variables in the complete rows of its subset.
+
+The *offer* is what a site's policy allows for this table, and the *limits* are its smallest numbers of patients. A
+client that the job starts itself has no policy, and so no offer.
 """
 
 from collections.abc import Iterable
@@ -39,7 +42,9 @@ class StudySource(TableSource):
     def __init__(self, job: TableJob) -> None:
         super().__init__(job)
         self._study = _study_of(job)
-        if self.limits == OWN_CLIENT:  # as in the pooled file, a level may be rare and a site empty
+        # The job's owner has this file anyway. So a level may be rare, and the subset may leave no row here.
+        is_started_by_job = self.limits == OWN_CLIENT
+        if is_started_by_job:
             self.limits = self.limits.model_copy(update={"min_rows": 0, "min_cell": 1})
         self.strict_rules: StrictRules | None = None
         if self.offer and self.offer.strict:
@@ -50,7 +55,7 @@ class StudySource(TableSource):
     def site(self) -> StudyTable:
         screen = self.strict_rules.screen if self.strict_rules else None
         site = StudyTable(self.config, self._study, self._consent(), self.context.shared_data, screen)
-        if self.config.privacy:  # the sums of all sites have to be in the order of the manifest
+        if self.config.privacy:  # masked sums are added by position, so all sites take the manifest's order
             declared_keys = [name_key(column.name) for column in self.config.privacy.columns or ()]
             site.features.sort(key=lambda column: declared_keys.index(column.key))
         return site
@@ -67,7 +72,7 @@ class StudySource(TableSource):
 
     @override
     def substitutions(self, preparation: Preparation) -> Iterable[str]:
-        """Return nothing, since a study replaces no cell."""
+        """Return nothing, since a study neither fills missing values nor joins categories."""
         return ()
 
     @override
@@ -78,7 +83,7 @@ class StudySource(TableSource):
 
     @override
     def _corrected_kinds(self, preparation: Preparation) -> None:
-        """Keep the first reading, which the site's rules have checked."""
+        """Never read the file again with the server's kinds of columns: the rules have checked the first reading."""
 
     def _consent(self) -> Consent:
         min_cell = smallest_group(self.limits)
@@ -93,9 +98,9 @@ class StudySource(TableSource):
 
 
 def _study_of(job: TableJob) -> StudyParameters:
-    simulated: object = job.algorithm  # a built-in algorithm inherits from its parameters
-    if isinstance(simulated, StudyParameters):
-        return simulated
+    algorithm: object = job.algorithm
+    if isinstance(algorithm, StudyParameters):  # a simulation passes the algorithm, which inherits from its parameters
+        return algorithm
     try:
         return StudyParameters.model_validate(job.config.site_algorithm.parameters)
     except ValidationError as error:

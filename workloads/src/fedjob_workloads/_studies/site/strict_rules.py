@@ -5,6 +5,9 @@ enough parameters, the outcome that the policy fixes, and no dates. It may form 
 patients than ``statistics.minCell``. The *frame* holds the study's variables in the complete rows of its subset.
 
 The server reads each refusal, so the messages quote only the job, and never a value or a count of the site.
+
+The *offer* is what the policy allows for this table; ``offer.own`` names the data parameters that the policy fixes. A
+*guess* is an expression that aims at one patient, such as ``weight == 83.4``. A column's *key* is its normalised name.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -35,7 +38,7 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.sample import Sample, expressions
-from fedjob_workloads._studies.site.shapes import turns
+from fedjob_workloads._studies.site.shapes import rises_and_falls
 from fedjob_workloads._studies.survival.disclosure import objections
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
@@ -48,6 +51,10 @@ class StrictRules:
     offer: Offer
     limits: Disclosure
     settings: TableParameters
+
+    @property
+    def _allows_small_groups(self) -> bool:
+        return self.offer.min_cell == 1
 
     def screen(self, table: Table, selection: Selection, columns: Mapping[str, Values], patients: Array | None) -> None:
         """Check the expressions before the frame is built, whose errors and counts could answer a guess."""
@@ -67,15 +74,15 @@ class StrictRules:
         computed = [variable for variable in selection.required if variable.kind == "Call"]
         _refuse_singling(singling_variables(computed, sample), sample)
 
-        # An error tells of a negative time, and the first round of a negative outcome. An expression that both rises
-        # and falls could be negative for just one chosen value.
+        # The server learns whether any time is negative (from an error), and whether any outcome is (in round 1).
+        # An expression such as (weight - 83.4)^2 - 0.001 is negative for just one value, which would answer a guess.
         with_visible_sign = [formula.start, formula.time]
         if unwrapped(formula.outcome).is_call("+", "-"):
             with_visible_sign.append(formula.outcome)
-        turning = (variable for variable in distinct(with_visible_sign) if turns(variable, sample))
-        _refuse_singling(turning, sample)
+        non_monotonic = (variable for variable in distinct(with_visible_sign) if rises_and_falls(variable, sample))
+        _refuse_singling(non_monotonic, sample)
 
-    def check(self, frame: Frame, small_keys: Collection[str]) -> None:
+    def check(self, frame: Frame, columns_with_small_groups: Collection[str]) -> None:
         """Check the model that the formula builds, given the columns of the file that have small groups."""
         self._check_rows(len(frame), frame.patients)
         if not len(frame):  # all its sums are zero
@@ -91,8 +98,8 @@ class StrictRules:
             unit = sample.unit.removesuffix("s")
             excess = f"the model has more than {ratio:g} parameters for each {unit} of this site"
             reasons.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
-        if sample.cell > 1:
-            problem = _small_groups(frame, model, small_keys)
+        if sample.min_cell > 1:
+            problem = _small_groups(frame, model, columns_with_small_groups)
             if problem:
                 reasons.append(f"statistics.allowSmallGroups: {problem}, {_EXCEPTION}")
         if reasons:
@@ -104,15 +111,18 @@ class StrictRules:
         for key in sorted(keys_with_levels & frame.columns.keys()):
             values = frame.columns[key].of(frame.rows)
             was_checked = values.kind == "Category" or key in frame.selection.categorical
-            is_harmless = was_checked or self.offer.min_cell == 1 or _has_two_values(values)
+            is_harmless = was_checked or self._allows_small_groups or _has_two_values(values)
             if values.kind == "Date" or not is_harmless:
                 problem = f"the model has categories for column {key!r}, which has none at this site"
                 raise RefusedError(f"strict: {problem}; list it in data.parameters.categorical")
 
     def _check_rows(self, rows: int, patients: Array | None) -> None:
-        if not rows and self.offer.min_cell == 1:  # otherwise, accepting none but not one would confirm a guess
+        # A site that forbids small groups refuses zero rows too. Accepting none but refusing one would tell
+        # whether a guessed patient exists.
+        if not rows and self._allows_small_groups:
             return
-        if patient_total(rows, patients) < (least := max(self.limits.min_rows, self.offer.min_cell)):
+        least = max(self.limits.min_rows, self.offer.min_cell)
+        if patient_total(rows, patients) < least:
             unit = "complete rows" if patients is None else "patients with complete rows"
             raise RefusedError(
                 f"statistics.minRows: this site has fewer than {least} {unit} for the study; widen the subset, "
@@ -121,7 +131,7 @@ class StrictRules:
             )
 
     def _check_model(self, frame: Frame) -> None:
-        """Judge a study that names no model by this site's outcome."""
+        """If the study names no model, infer it from this site's outcome, and refuse it unless the policy lists it."""
         formula = frame.selection.formula
         parameters = frame.selection.parameters
         if self.offer.strict and parameters.model is None and formula.time is None:
@@ -158,7 +168,9 @@ class StrictRules:
 def _column_key(table: Table, column: Cell) -> str:
     """Return the key of a column that a policy gives by its name or its position."""
     key = name_key(column)
-    if type(column) is int and key not in table.keys and 0 <= column < len(table.keys):
+    if key in table.keys:  # a column may be named "3"
+        return key
+    if type(column) is int and 0 <= column < len(table.keys):
         return table.keys[column]
     return key
 
@@ -170,11 +182,11 @@ def _has_two_values(values: Values) -> bool:
 
 def _refuse_singling(search: Iterator[Node], sample: Sample) -> None:
     """Refuse the expressions that a search yields. The search does not run if the site allows small groups."""
-    if sample.cell <= 1:
+    if sample.min_cell <= 1:
         return
     texts = [node.text for node in search]
     if texts:
-        problem = f"could single out fewer than {sample.cell} {sample.unit}, or test for a rare value"
+        problem = f"could single out fewer than {sample.min_cell} {sample.unit}, or test for a rare value"
         remedy = "use wider groups, a threshold instead of a value, or a gentler function"
         raise RefusedError(f"statistics.allowSmallGroups: {short_names(texts)} {problem}; {remedy}, {_EXCEPTION}")
 
@@ -192,7 +204,10 @@ def _check_dates(variables: Iterable[Node], sample: Sample) -> None:
 
 
 def _is_stated_date(node: Node, sample: Sample) -> bool:
-    """Return whether the job has chosen a date, also by way of a limit that all rows exceed."""
+    """Return whether a date comes from the job, and not from the rows.
+
+    That includes ``pmin(born, "1900-01-01")``, which reads a column but is the stated date in every row.
+    """
     reads_dates = any(sample.columns[key].kind == "Date" for key in node.columns)
     if not reads_dates:
         return True
@@ -201,23 +216,27 @@ def _is_stated_date(node: Node, sample: Sample) -> bool:
 
 
 def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
-    """Refuse terms that give this site's own estimate; its own baseline only if the policy says so explicitly."""
+    """Yield a refusal for each term that gives this site's own estimate, if the policy does not consent to that.
+
+    Its own baseline, as with ``+ .site``, is refused only if the policy says ``allowSiteEstimates: false`` explicitly.
+    """
     if not frame.consent.site_estimates:
         yield from site_estimate_refusals(frame.selection.formula, with_baseline=limits.allow_site_estimates is False)
 
 
-def _small_groups(frame: Frame, model: ModelColumns, small_keys: Collection[str]) -> str | None:
+def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: Collection[str]) -> str | None:
     """Describe the first kind of small group that the study has, with its remedy."""
-    min_cell = model.sample.cell
+    min_cell = model.sample.min_cell
     unit = model.sample.unit
     cluster = frame.selection.formula.cluster
     if cluster and cluster.columns:
         unit = "clusters"
-        if frame.clusters.max() + 1 < min_cell:
+        cluster_count = frame.clusters.max() + 1
+        if cluster_count < min_cell:
             return f"{short_names([cluster.text])} gives fewer than {min_cell} clusters; remove cluster()"
-    names = sorted(small_keys) if small_keys else list(model.small_tables())
+    names = sorted(columns_with_small_groups) if columns_with_small_groups else list(model.small_tables())
     if names:
-        if not small_keys and model.is_crossed_only_for_by(names):
+        if not columns_with_small_groups and model.is_crossed_only_for_by(names):
             remedy = "`by` (--by) asks for these counts, so omit it, join values"
         elif frame.selection.parameters.subset:
             remedy = "join values, use fewer terms, widen the subset"

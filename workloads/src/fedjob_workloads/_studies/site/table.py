@@ -3,6 +3,10 @@
 The client builds one `StudyTable` when it loads a study. A `Selection` lists the columns that the study reads, and the
 *frame* holds its variables in the complete rows of its subset. The table is narrowed to these columns and rows before
 the survey. Otherwise, the difference between the sums of survey and model would show the incomplete rows.
+
+The *survey* pools the sites' summaries of their columns before round 1. A column's *key* is its normalised name, and it
+is *declared* if ``privacy.columns`` lists it. The *dot* in ``ill ~ .`` stands for all other columns. The *offer* is
+what a site's policy allows for this table, and ``by`` is the column whose groups Table 1 compares.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -81,13 +85,15 @@ class StudyTable(SiteTable):
         is_partial = self.holds_out or row_limit < table.rows
         self.frame = replace(frame, is_partial=is_partial, offered_patients=patients)
 
-        if consent.min_cell > 1:
+        forbids_small_groups = consent.min_cell > 1
+        if forbids_small_groups:  # a column that only Table 1 reads is then withheld, and is no reason to refuse
             self.only_described = _only_described(selection)
         self.design = self._design_for(selection)
         self.features = list(_surveyed_columns(table, selection))
         if declared and config.privacy:
             self.features = [column for column in self.features if column.key not in unusable_keys]
             _check_declared(self.features, selection, declared)
+            # These columns enter the model as they are, so their numbers get a single slope.
             slope_keys = selection.plain - selection.categorical - self._stated_factors
             _check_slopes(config.privacy.columns or (), slope_keys)
         surveyed = {column.key: column for column in self.features}
@@ -126,7 +132,7 @@ class StudyTable(SiteTable):
         table = read_table(path, settings, wanted.with_roles(settings.group))
         listed_keys = column_keys([*settings.categorical, *settings.numeric])
         for key in sorted(listed_keys - set(table.keys)):
-            column_of(table, key, "that categorical or numeric lists")
+            column_of(table, key, "that categorical or numeric lists")  # raises the error for a missing column
         return table, Design(outcome=Outcome.NONE, label="", reference=reference_levels(settings), has_formula=True)
 
     def _wanted_columns(self, declared: Wanted) -> Wanted:
@@ -138,7 +144,7 @@ class StudyTable(SiteTable):
         elif declared_keys:
             only = named.read | declared_keys
         else:
-            only = None
+            only = None  # all columns
         categorical = self._categorical_keys(named, declared)
         numeric = column_keys(self.settings.numeric) | declared.numeric
         return Wanted(
@@ -156,13 +162,15 @@ class StudyTable(SiteTable):
         factor_calls = [node for node in self._study.formula.walk() if node.is_call(*functions.FACTORS)]
         factor_columns = [functions.source_column(functions.bound(call)["x"]) for call in factor_calls]
         factors = named.categorical.union(filter(None, factor_columns))
-        # The kind of a column in a term must not change because `by` or `factor` also needs its levels.
+        # In "ill ~ dose" with `by: dose`, the model must still get a slope, although Table 1 needs the levels. So such
+        # a column is not forced to be a category. With a dot, every column but the outcome may be such a term.
         if self._study.has_dot:
             only_in_outcome = named.formula.outcome.columns - named.plain
             also_plain_terms = factors - only_in_outcome
         else:
             also_plain_terms = factors & named.plain
-        return self._stated_factors | ((factors | declared.categorical) - also_plain_terms)
+        only_factors = (factors | declared.categorical) - also_plain_terms
+        return self._stated_factors | only_factors
 
     @property
     def _stated_factors(self) -> frozenset[str]:
@@ -175,7 +183,8 @@ class StudyTable(SiteTable):
     def _offered_rows(self) -> Array:
         """Return this client's rows. If clients share a file, each cluster goes to the one that has its first row."""
         cluster = self._study.selection().formula.cluster
-        if self.config.partition is None or cluster is None or not cluster.columns:
+        shares_file = self.config.partition is not None
+        if not shares_file or cluster is None or not cluster.columns:
             return self.train.numbers
         table = self.train.table
         undivided, _, _ = self._rows_of_all_clients(table)
@@ -223,13 +232,14 @@ def _column_values(table: Table, key: str, rows: Array) -> Values:
         values = Values(codes, "Category", column.levels, is_worded)
     else:
         values = Values(column.values, is_worded=column.is_worded)
-    return values if len(rows) == table.rows else values.of(rows)
+    has_all_rows = len(rows) == table.rows
+    return values if has_all_rows else values.of(rows)
 
 
 def _group_codes(table: Table, key: str, rows: Array) -> Values:
     """Return a number for the cluster of each of some rows."""
     if key not in table.groups:
-        column_of(table, key, "that the study names")
+        column_of(table, key, "that the study names")  # raises the error for a missing column
     codes = table.groups[key][rows]
     return Values(np.where(codes < 0, np.nan, codes))
 
@@ -264,7 +274,10 @@ def _with_levels(column: Column) -> Column:
 
 
 def _check_slopes(declared: Iterable[DeclaredColumn], slope_keys: Collection[str]) -> None:
-    """Refuse declared categories for numbers that would get one slope in the same study without masks."""
+    """Refuse a column that is declared with categories such as 1, 2 and 3, but that the formula uses as numbers.
+
+    The same study without ``privacy.columns`` would fit one slope for it, and both must give the same model.
+    """
     for column in declared:
         levels = set(map(value_key, column.categories or ()))
         are_numbers = all(map(is_number, levels)) and not levels <= {NO, YES}

@@ -5,6 +5,8 @@ own rows. Otherwise rows are compared across sites, which needs sums by the time
 to that, or the times must be rounded to a *grid*. The *timeline* of all event times is then found before any fit.
 
 An evaluation *overflows* if a hazard is too large or small for a float, and its step is then halved.
+
+The *plan* has the formula and the results of earlier rounds. A *design* lists the columns of one fit.
 """
 
 from collections.abc import Iterator, Mapping
@@ -26,7 +28,7 @@ from fedjob_workloads._studies.survival.likelihood import OVERFLOWS, AcrossSites
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 
 MAX_OVERFLOWS: Final = 10
-"""Halving a wild step takes fewer. A fit that keeps overflowing has its maximum out of reach."""
+"""A fit ends after so many. One wild step is halved in fewer tries, so the maximum itself must be out of reach."""
 
 
 class CoxModel(Model):
@@ -40,7 +42,8 @@ class CoxModel(Model):
     @property
     def may_sum_by_time(self) -> bool:
         """True if the sites can be asked for sums by time. Each decides itself whether a grid is wide enough."""
-        return self.plan.has_event_times or self.plan.parameters.time_grid is not None
+        all_sites_consent = self.plan.has_event_times
+        return all_sites_consent or self.plan.parameters.time_grid is not None
 
     @override
     def preparations(self) -> Mapping[str, Task]:
@@ -60,7 +63,8 @@ class CoxModel(Model):
 
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:
-        if self.plan.parameters.robust and self.plan.formula.start and not self.plan.formula.cluster:
+        has_intervals = self.plan.formula.start is not None  # Surv(start, stop, event)
+        if self.plan.parameters.robust and has_intervals and not self.plan.formula.cluster:
             yield "the robust errors take each row for a patient; if a patient has several, add cluster(id)"
 
     def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:
@@ -68,7 +72,8 @@ class CoxModel(Model):
         if is_stratified_by_site(self.plan.formula):
             return self._within_sites(design)
         timeline = self.event_times.timeline
-        if timeline is None or len(timeline.cells) * (len(design) + 1) >= MAX_EXACT:
+        sums_per_cell = len(design) + 1  # of the risks, and of their product with each column
+        if timeline is None or len(timeline.cells) * sums_per_cell >= MAX_EXACT:
             problem = "the events have too many different times to add up each column of the model at each of them"
             remedy = "use a wider timeGrid" if self.plan.parameters.time_grid else USE_GRID
             raise AlgorithmError(f"{problem}; {remedy}, or {STRATIFY}")
@@ -78,7 +83,8 @@ class CoxModel(Model):
         )
 
     def _within_sites(self, design: Design) -> CoxLikelihood:
-        # Beside a model on the grid, exact times would make the rounding look like confounding.
+        # This fit is compared with the main one to find confounding by site. If that uses the grid, this one must
+        # too, or the effect of the rounding would look like confounding.
         grid = None if is_stratified_by_site(self.plan.formula) else self.plan.parameters.time_grid
         return WithinSites(design=design, outcome=self.plan.outcome, grid=grid)
 

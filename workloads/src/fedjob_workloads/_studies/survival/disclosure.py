@@ -38,7 +38,8 @@ def objections(frame: Frame) -> list[str]:
     grid = frame.selection.parameters.time_grid
     if formula.time is None:
         return []
-    if is_stratified_by_site(formula) and grid is None:  # without consent, the study only goes without curves
+    # Such a model needs no sums by time. If the site does not consent to them, the study merely has no curves.
+    if is_stratified_by_site(formula) and grid is None:
         return []
     times = exact_times(frame, _local_events(frame)).rounded(grid)
     return list(_objections(frame, times))
@@ -59,10 +60,10 @@ def shared_times(frame: Frame, outcome: Outcome) -> Times:
 def has_small_group(frame: Frame, *columns: Any, rows: Any = slice(None)) -> bool:
     """Return whether, in some rows, a combination of values has fewer patients than the site allows."""
     min_cell = frame.consent.min_cell
-    if min_cell == 1:
+    if min_cell == 1:  # the site allows small groups
         return False
     chosen = [column[rows] for column in columns]
-    cells = combinations(chosen, len(chosen[0]))
+    cells = combinations(chosen, rows=len(chosen[0]))
     return bool((patients_by_code(cells, patients_of(frame.patients, rows)) < min_cell).any())
 
 
@@ -93,10 +94,11 @@ def _objections(frame: Frame, times: Times) -> Iterator[str]:
 def _is_too_fine(frame: Frame, times: Times, grid: float, min_cell: int) -> bool:
     """Return whether the steps have too few events on average: 50 events and a ``min_cell`` of 5 allow 10 steps."""
     patients = count_patients(times.has_event, frame.patients)
-    if not patients:
+    if not patients:  # without events, the times of censoring still need protection
         patients = patient_total(len(frame), frame.patients)
     allowed_steps = patients // min_cell
     follow_up = times.stop.max() - max(times.start.min(), 0)
+    # The follow-up is a whole number of steps, so the half only absorbs rounding errors.
     return bool(max(follow_up, grid) > (allowed_steps + 0.5) * grid)
 
 
@@ -111,14 +113,21 @@ def _reveals_rows(frame: Frame, times: Times) -> bool:
         return has_small_group(frame, strata, *columns, rows=is_summed)
 
     has_rare_values = is_rare(*(frame.values[node.key].data for node in inputs))
-    return has_rare_values and (is_rare(times.stop, times.has_event) or is_rare(times.start))
+    if not has_rare_values:
+        return False
+    few_leave_together = is_rare(times.stop, times.has_event)
+    few_enter_together = is_rare(times.start)
+    return few_leave_together or few_enter_together
 
 
 def _local_events(frame: Frame) -> Any:
-    """Find the events before the sites agree on their code. The rules are the same if all rows have one or none."""
+    """Flag the events before the sites have agreed on their code: the ``positive`` values, or else the highest.
+
+    If all rows here have one value, it may really mean "no event". The rules give the same answer either way.
+    """
     outcome = frame.selection.formula.outcome
     values = frame.values[outcome.key].as_category(outcome)
     event_keys = [value_key(value) for value in frame.selection.parameters.positive]
     if not event_keys:
         event_keys = sorted(values.levels)[-1:]
-    return values.positions(outcome, event_keys) >= 0
+    return values.positions(outcome, event_keys) >= 0  # any other value has the position NaN

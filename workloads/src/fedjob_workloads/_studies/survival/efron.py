@@ -26,26 +26,30 @@ from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline
 
 LARGEST_PREDICTOR: Final = 300.0
 """Keeps risks, their inverses and their sums within float64."""
+_LOWEST_PREDICTOR: Final = -LARGEST_PREDICTOR - 40
+"""A risk that is exp(40) times below that of any event is lost in the rounding of their sum."""
 DERIVATIVES: Final = ("loss", "score", "information")
 
 
 class RowTerms:
-    """A site's rows at some linear predictors, which are centred."""
+    """A site's rows at some centred linear predictors. ``sets`` tells which rows are at risk in which cell."""
 
     def __init__(self, frame: Frame, design: Design, sets: RiskSets, predictors: Floats) -> None:
         self._frame = frame
         self._design = design
         self._sets = sets
-        self._predictors = np.clip(predictors, -LARGEST_PREDICTOR - 40, LARGEST_PREDICTOR)
+        self._predictors = np.clip(predictors, _LOWEST_PREDICTOR, LARGEST_PREDICTOR)
         self._risks = np.exp(self._predictors)
-        # A censored row may be lower: beside any event, it has no weight either way.
+        # An event overflows in either direction, but a censored row only upwards: clipping it below changes no sum.
         sizes = np.where(sets.has_event, np.abs(predictors), predictors)
         self.overflows = bool((sizes[sets.is_compared] > LARGEST_PREDICTOR).any())
 
     def cell_sums(self) -> Floats:
         """Return ``(1 + p, cells)``: the sums of the risks, and then of their products with each column."""
         columns = (Design((column,)).matrix(self._frame)[:, 0] for column in self._design.columns)
-        return np.stack([self._sets.by_cell(self._risks), *(self._sets.by_cell(self._risks * x) for x in columns)])
+        risk_sums = self._sets.by_cell(self._risks)
+        column_sums = [self._sets.by_cell(self._risks * x) for x in columns]
+        return np.stack([risk_sums, *column_sums])
 
     def derivatives(self, hazards: Floats, weightings: Floats) -> dict[str, Any]:
         """Return the rows' part of loss, score and information, given ``(cells,)`` and ``(weightings, slots)``."""
@@ -66,6 +70,7 @@ class RowTerms:
     def score_residuals(self, hazards: Floats, centres: Memory) -> Floats:
         """Return each row's share of the score as ``(rows, p)``, for robust errors (Lin and Wei, JASA 84, 1989)."""
         sets = self._sets
+        # That is (x - mean at risk) at the row's own event, less risk · hazard · (x - mean at risk) in all its cells.
         residuals = self._design.matrix(self._frame)
         residuals *= (sets.has_event - self._risks * sets.by_row(hazards))[:, None]
         for column, means, weighted in zip(residuals.T, centres["means"], centres["weighted-means"], strict=True):
@@ -82,13 +87,16 @@ class EventTerms:
         self._events = timeline.events
         self._tied_slots = timeline.cells[slots:]
 
-        # Both are (1 + p, slots). As shares of each slot's whole risk, their squares cannot overflow.
+        # Both are (1 + p, slots), with the risks in row 0. They are divided by each slot's whole risk, so that their
+        # squares cannot overflow.
         rest = sums[:, :slots]
         tied = np.zeros((len(sums), slots))
         tied[:, self._tied_slots] = sums[:, slots:]
         self._totals = rest[0] + tied[0]
         rest = rest / self._totals
         tied = tied / self._totals
+        rest_risks = rest[0]
+        tied_risks = tied[0]
         self._rest_columns = rest[1:]
         self._tied_columns = tied[1:]
 
@@ -96,12 +104,14 @@ class EventTerms:
         event_slots = np.repeat(np.arange(slots), self._events)
         remaining_events = np.cumsum(self._events)[event_slots] - np.arange(len(event_slots))
         shares = remaining_events / self._events[event_slots]
-        denominators = rest[0, event_slots] + shares * tied[0, event_slots]
+        denominators = rest_risks[event_slots] + shares * tied_risks[event_slots]
         self._loss = np.log(denominators).sum() + self._events @ np.log(self._totals)
 
         # All derivatives follow from these sums by slot, so no array needs a column for each event.
         self._inverses = [np.bincount(event_slots, shares**power / denominators) for power in range(2)]
+        """By slot, the sums of 1 / d and share / d over its events' denominators d: for the rest, and for the tied."""
         self._inverse_squares = [np.bincount(event_slots, shares**power / denominators**2) for power in range(3)]
+        """Likewise the sums of 1 / d², share / d² and share² / d²."""
 
     @property
     def hazards(self) -> Floats:
@@ -109,7 +119,11 @@ class EventTerms:
         return self._by_cell(*self._inverses)
 
     def derivatives(self, weightings: Floats) -> dict[str, Any]:
-        """Return the events' part of loss and information. It centres the rows' products on their means at risk."""
+        """Return the events' part of loss and information.
+
+        An event's information is the covariance of the columns among the rows at risk: the mean of their products,
+        which `RowTerms` gives, less the product of their means, which is subtracted here.
+        """
         rest, tied = self._weighted_means()
         products = [
             (rest * weights) @ self._rest_columns.T + (tied * weights) @ self._tied_columns.T for weights in weightings

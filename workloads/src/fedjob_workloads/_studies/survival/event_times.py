@@ -29,7 +29,7 @@ from fedjob_workloads._studies.survival.times import is_stratified_by_site, tole
 
 EVENT_TIMES: Final = "event-times"
 CAPACITIES: Final = (1_000, 20_000, 100_000, 100_000)
-"""The distinct times that each attempt has room for. The largest nearly fills a round."""
+"""The distinct times that each attempt has room for. The largest nearly fills an upload, and is tried twice."""
 _LIMB_SHIFTS: Final = LIMB_BITS * np.arange(3)
 """The positions at which the 63 bits of a float that is not negative are split into three *limbs*."""
 
@@ -51,7 +51,7 @@ class EventTimes(Task):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         times = shared_times(frame, self.plan.outcome)
         stops = times.stop[times.has_event]
-        local = timeline_of(self._strata(frame)[times.has_event], stops, np.ones(len(stops)), tolerance=0.0)
+        local = timeline_of(self._strata(frame)[times.has_event], stops, events=np.ones(len(stops)), tolerance=0.0)
         keys = np.column_stack([local.strata, _as_limbs(local.times)])
         cells, _ = self._shape(memory)
         table = sketch(keys, local.events, cells, salt=_attempt(memory))
@@ -62,12 +62,14 @@ class EventTimes(Task):
     def update(self, memory: Memory, totals: Memory) -> Memory:
         attempt = _attempt(memory)
         entries = listed(totals["events"], salt=attempt)
-        if entries is None:
+        if entries is None:  # the sketch was too full to be read
             can_retry = attempt + 1 < len(CAPACITIES)
             return {"attempt": attempt + 1} if can_retry else {DONE: 1}
         keys, events = entries
         count, total = totals["scale"]
-        timeline = timeline_of(keys[:, 0], _from_limbs(keys[:, 1:]), events, tolerance_at(total / count))
+        strata = keys[:, 0]
+        times = _from_limbs(keys[:, 1:])
+        timeline = timeline_of(strata, times, events, tolerance_at(mean_time=total / count))
         return {DONE: 1, **timeline._asdict()}
 
     @cached_property
@@ -87,11 +89,13 @@ class EventTimes(Task):
         timeline = self.timeline
         outcome = self.plan.outcome
         assert timeline is not None
-        name = (EVENT_TIMES, outcome, *self._levels.values(), *(np.asarray(part).tobytes() for part in timeline))
-        return frame.once(name, lambda: RiskSets(timeline, self._strata(frame), shared_times(frame, outcome)))
+        timeline_bytes = [np.asarray(part).tobytes() for part in timeline]  # arrays cannot be hashed
+        cache_key = (EVENT_TIMES, outcome, *self._levels.values(), *timeline_bytes)
+        return frame.once(cache_key, lambda: RiskSets(timeline, self._strata(frame), shared_times(frame, outcome)))
 
     def _shape(self, memory: Memory) -> tuple[int, int]:
-        return sketch_shape(min(CAPACITIES[_attempt(memory)], self.plan.rows), 1 + len(_LIMB_SHIFTS))
+        capacity = min(CAPACITIES[_attempt(memory)], self.plan.rows)
+        return sketch_shape(capacity, limbs=1 + len(_LIMB_SHIFTS))  # one limb is the stratum
 
     @cached_property
     def _levels(self) -> dict[Node, Levels]:

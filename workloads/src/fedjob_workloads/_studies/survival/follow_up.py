@@ -3,6 +3,9 @@
 The mean time and the mean offset later keep the fit's numbers small. The *flags*, a 0 or 1 from each site, decide on
 curves and warnings. Above all, they tell whether events *recur*: with ``Surv(start, stop, event)``, a patient may have
 the rows (0, 5] with an event and (5, 9] after it, and a Kaplan-Meier curve would then be wrong.
+
+The *frame* has a site's analysed rows. ``by`` is the column whose groups get a curve each, and the *grid* is the step
+to which ``timeGrid`` rounds times.
 """
 
 from collections.abc import Mapping
@@ -46,24 +49,29 @@ class FollowUp(Task):
         by = self.plan.selection.by
         times = exact_times(frame, plan.outcome.values(frame))
         has_start = plan.formula.start is not None
-        has_ids = bool(cluster and cluster.columns)
+        has_ids = bool(cluster and cluster.columns)  # cluster(id), as opposed to cluster(.site)
+        loses_events = (times.rounded(plan.parameters.time_grid).has_event != times.has_event).any()
         return {
             "time": times.stop.sum(),
             "offset": plan.standardisation.design.offset(frame).sum(),
             "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
             "seems-to-recur": float(has_start and not has_ids and _seems_to_recur(times)),
-            "loses-events": float((times.rounded(plan.parameters.time_grid).has_event != times.has_event).any()),
+            "loses-events": float(loses_events),
             "small-group": float(by is not None and has_small_group(frame, frame.values[by.key].data)),
         }
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         means = {name: totals[name] / self.plan.rows for name in _MEANS}
-        return {DONE: 1, **means, **{name: np.sign(totals[name]) for name in _FLAGS}}
+        flags = {name: np.sign(totals[name]) for name in _FLAGS}
+        return {DONE: 1, **means, **flags}
 
 
 def _recurs(times: Times, clusters: Any) -> bool:
-    """Return whether a patient has a row after an event. Clusters whose rows mostly overlap are families or wards."""
+    """Return whether a patient has a row after an event.
+
+    One patient's intervals follow each other. If those of a cluster mostly overlap, it is a family or a ward instead.
+    """
     order = np.lexsort((times.start, clusters))
     earlier = order[:-1]
     later = order[1:]
@@ -75,10 +83,10 @@ def _recurs(times: Times, clusters: Any) -> bool:
 
 
 def _seems_to_recur(times: Times) -> bool:
-    """Without identifiers, look whether the next row starts at an event far more often than any row does."""
+    """Guess without identifiers: does the next row of the file start at a row's event far more often than by chance?"""
     starts = np.sort(times.start)
     event_times = times.stop[times.has_event]
     starts_at_each_event = np.searchsorted(starts, event_times, "right") - np.searchsorted(starts, event_times)
     by_chance = starts_at_each_event.sum() / len(starts)
     is_continued = times.has_event[:-1] & (times.stop[:-1] == times.start[1:])
-    return bool(is_continued.sum() > 3 * by_chance + 4)
+    return bool(is_continued.sum() > 3 * by_chance + 4)  # a few coincidences must not suffice in a small file

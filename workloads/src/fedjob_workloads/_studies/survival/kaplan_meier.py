@@ -23,6 +23,7 @@ from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_te
 from fedjob_workloads._studies.rounds.task import Memory
 
 _NEARLY_HALF: Final = 2.0**-26
+"""The distance from 0.5 within which a survival counts as exactly one half."""
 
 
 def survival_curve(group: str | None, times: Floats, counts: Memory, most_points: int) -> SurvivalCurve:
@@ -38,10 +39,12 @@ def survival_curve(group: str | None, times: Floats, counts: Memory, most_points
     survival = np.cumprod(1 - events / at_risk)
     survivors = np.where(at_risk > events, at_risk - events, np.nan)  # a survival of 0 has no interval
     log_error = np.sqrt(np.cumsum(events / (at_risk * survivors)))
-    spread = np.exp(critical_value(None) * log_error)
+    z = critical_value(degrees=None)  # 1.96, of the normal distribution
+    spread = np.exp(z * log_error)
     low = survival / spread
     high = np.minimum(survival * spread, 1)
     kept = np.linspace(0, len(times) - 1, min(len(times), most_points)).round().astype(int)
+    events_since_last_kept = np.diff(np.cumsum(events)[kept], prepend=0)
     points = (
         SurvivalPoint(
             time=plain_time(times[position]),
@@ -52,7 +55,7 @@ def survival_curve(group: str | None, times: Floats, counts: Memory, most_points
             at_risk=int(at_risk[position]),
             events=int(new_events),
         )
-        for position, new_events in zip(kept, np.diff(np.cumsum(events)[kept], prepend=0), strict=True)
+        for position, new_events in zip(kept, events_since_last_kept, strict=True)
     )
     return SurvivalCurve(
         group=group,
@@ -86,7 +89,7 @@ def log_rank(name: str, events: Floats, at_risk: Floats) -> HypothesisTest | Non
     expected = shares @ all_events
     excess = (events.sum(axis=1) - expected) @ axes[:, is_informative]
     statistic = float((excess**2 / variances[is_informative]).sum())
-    return chi_squared_test(name, "LogRank", statistic, len(excess))
+    return chi_squared_test(name, "LogRank", statistic, degrees=len(excess))
 
 
 def plain_time(time: float) -> float:

@@ -65,7 +65,7 @@ class LifeTable(Task):
         if has_small_group(frame, groups):
             raise DisclosureError(f"a survival curve has fewer than {frame.consent.min_cell} rows; join small groups")
         exact = exact_times(frame, times.has_event)
-        lengths = exact.stop - np.maximum(exact.start, 0)
+        lengths = exact.stop - np.maximum(exact.start, 0)  # a row without a start has minus infinity
         by_group = []
         for group in range(len(self.levels) or 1):
             rows = groups == group
@@ -75,19 +75,23 @@ class LifeTable(Task):
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        is_followed = totals["at-ticks"].any(axis=0)
-        axis = next((candidate for candidate in range(_AXES) if not is_followed[candidate, -1]), _AXES - 1)
+        is_followed = totals["at-ticks"].any(axis=0)  # (axes, ticks): whether any row is still at risk
+        covering_axes = [axis for axis in range(_AXES) if not is_followed[axis, -1]]
+        axis = min(covering_axes, default=_AXES - 1)
         ticks = self._axes[axis]
-        count = np.flatnonzero(is_followed[axis] | (ticks <= self.times[-1]))[-1] + 1
+        last_event = self.times[-1]
+        is_needed = is_followed[axis] | (ticks <= last_event)
+        count = np.flatnonzero(is_needed)[-1] + 1
         return {**totals, DONE: 1, "ticks": ticks[:count], "at-ticks": totals["at-ticks"][:, axis, :count]}
 
     def _counts(self, times: Times) -> dict[str, Any]:
         starts = np.sort(times.start)
         stops = np.sort(times.stop)
+        # Times within the tolerance are tied, so each is compared with a point just before it.
         tolerance = self.timeline.tolerance
         edges = self.times - tolerance
         ticks = self._axes - tolerance
-        slots = np.searchsorted(edges, times.stop[times.has_event], "right")
+        slots = np.searchsorted(edges, times.stop[times.has_event], "right")  # each event's time, counted from 1
         return {
             "events": np.bincount(slots, minlength=len(edges) + 1)[1:],
             "at-risk": np.searchsorted(starts, edges) - np.searchsorted(stops, edges),
@@ -97,7 +101,7 @@ class LifeTable(Task):
 
     @cached_property
     def _axes(self) -> Floats:
-        """``(axes, ticks)``: multiples of 1, 2 or 5 times a power of ten, in steps of the grid if there is one."""
+        """``(axes, ticks)``: multiples of 1, 2 or 5 times a power of ten, in units of ``timeGrid`` if that is set."""
         grid = self.plan.parameters.time_grid or 0.0
         last_event = self.times[-1] or 1.0
         least_step = max(last_event / (MAX_TICKS - 1), grid, self.timeline.tolerance)

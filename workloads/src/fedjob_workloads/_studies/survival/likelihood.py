@@ -9,6 +9,9 @@ predictors. Within sites, each site does that alone, and sends only loss, score 
 
 One round would need each pair of columns in each cell. For 20 columns and 1,000 cells, that is 421,000 numbers; the two
 rounds take 21,000 and 421. Newton's method calls these classes for each of its steps.
+
+The *loss* is minus the log-likelihood, the *score* is the log-likelihood's gradient, and the *information* is minus its
+second derivatives. The *timeline* lists the times with events, and a *frame* has a site's analysed rows.
 """
 
 from collections.abc import Iterator, Mapping
@@ -45,7 +48,12 @@ class CoxLikelihood(Likelihood):
 
     design: Design
     typical_time: float | None = None
-    """If set, the derivatives also cover each column's product with time, whose coefficient is 0."""
+    """Set only for the test of proportional hazards. The derivatives then also cover each column's product with the
+    relative time, ``time / typical_time - 1``, at the coefficient 0."""
+
+    @property
+    def _has_time_products(self) -> bool:
+        return self.typical_time is not None
 
     def _weightings(self, timeline: Timeline) -> Floats:
         """Return the weights of the event times: one row of ones, or the rows 1, t and t² of the relative time t."""
@@ -54,20 +62,22 @@ class CoxLikelihood(Likelihood):
         return np.vander(timeline.times / self.typical_time - 1, 3, increasing=True).T
 
     def _derivative_sums(self) -> dict[str, Sum]:
-        count = 1 if self.typical_time is None else 3
+        weightings = 3 if self._has_time_products else 1
         size = len(self.design)
         return {
             "loss": Sum(about="half the deviance"),
-            "score": Sum((count, size), about="sums for each coefficient (the score)"),
-            "information": Sum((count, size, size), about="sums for each pair of coefficients (the information)"),
+            "score": Sum((weightings, size), about="sums for each coefficient (the score)"),
+            "information": Sum((weightings, size, size), about="sums for each pair of coefficients (the information)"),
         }
 
     def _derivatives(self, *parts: Memory) -> Derivatives:
+        """Add the parts. The first axis of their score and information is that of `_weightings`."""
         loss, score, information = _added(*parts).values()
-        if self.typical_time is None:
+        if not self._has_time_products:
             return Derivatives(float(loss), score[0], information[0])
         plain, by_time, by_squared_time = information
-        return Derivatives(float(loss), score[:2].ravel(), np.block([[plain, by_time], [by_time, by_squared_time]]))
+        joint_score = score[:2].ravel()  # of the columns, and then of their products with time
+        return Derivatives(float(loss), joint_score, np.block([[plain, by_time], [by_time, by_squared_time]]))
 
 
 @dataclass(kw_only=True)
@@ -100,6 +110,7 @@ class WithinSites(CoxLikelihood):
     def _terms(self, parameters: Floats, frame: Frame) -> tuple[RowTerms, EventTerms]:
         sets = self._risk_sets(frame)
         predictors = self.design.predictors(frame, parameters)
+        # A common shift does not change the likelihood, and keeps the exponentials in range.
         centre = predictors[sets.has_event].mean() if sets.has_event.any() else 0.0
         rows = RowTerms(frame, self.design, sets, predictors - centre)
         return rows, EventTerms(sets.timeline, rows.cell_sums())
@@ -110,7 +121,7 @@ class WithinSites(CoxLikelihood):
             strata = local_strata(frame)
             stops = times.stop[times.has_event]
             tolerance = tolerance_at(float(times.distinct.mean()))
-            timeline = timeline_of(strata[times.has_event], stops, np.ones(len(stops)), tolerance)
+            timeline = timeline_of(strata[times.has_event], stops, events=np.ones(len(stops)), tolerance=tolerance)
             return RiskSets(timeline, strata, times)
 
         return frame.once(("own risk sets", self.outcome, self.grid), compute)
@@ -118,7 +129,7 @@ class WithinSites(CoxLikelihood):
 
 @dataclass(kw_only=True)
 class AcrossSites(CoxLikelihood):
-    """The likelihood of the pooled rows. Its interim has ``hazards`` in the second round of an evaluation."""
+    """The likelihood of the pooled rows."""
 
     event_times: EventTimes
     timeline: Timeline
@@ -128,7 +139,7 @@ class AcrossSites(CoxLikelihood):
 
     @override
     def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
-        if "hazards" in interim:
+        if _is_second_round(interim):
             return self._derivative_sums()
         about = "for each time with an event, a sum of each column over the rows at risk, and over tied events"
         return {"risks": Sum((len(parameters) + 1, len(self.timeline.cells)), about=about), **_OVERFLOW_FLAG}
@@ -136,34 +147,36 @@ class AcrossSites(CoxLikelihood):
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
         rows = self._rows(parameters, frame)
-        if "hazards" in interim:
+        if _is_second_round(interim):
             return rows.derivatives(interim["hazards"], self._weightings(self.timeline))
         risks = np.ldexp(rows.cell_sums(), self._exponents(interim)[self.timeline.cells])
         return {"risks": np.clip(risks, -LARGEST, LARGEST), OVERFLOWS: float(rows.overflows)}
 
     @override
     def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:
-        if "hazards" in interim:
+        if _is_second_round(interim):
             return self._derivatives(totals, interim)
         if totals[OVERFLOWS]:
             return _out_of_reach(parameters)
         cells = self.timeline.cells
         exponents = self._exponents(interim)
-        risk_by_time = np.bincount(cells, totals["risks"][0])
+        risk_by_cell = totals["risks"][0]  # the other rows are the products with the columns
+        risk_by_time = np.bincount(cells, risk_by_cell)
         excess = np.digitize(risk_by_time, _PRECISE) - 1  # -1 below the precise range, and 1 above it
         if excess.any():
+            # Any positive risk would have come into range at such a scale, so this sum is zero.
             if np.abs(exponents).max() > 2 * LARGEST_PREDICTOR:
                 raise AlgorithmError(
                     "no row is at risk at the time of an event, so a file has changed; start a new job"
                 )
-            return {"exponents": exponents - _RESCALING * excess}
+            return {"exponents": exponents - _RESCALING * excess}  # the first round is repeated with these
         events = EventTerms(self.timeline, np.ldexp(totals["risks"], -exponents[cells]))
         centres = events.centres() if self.is_robust else {}
         return {"hazards": events.hazards, **events.derivatives(self._weightings(self.timeline)), **centres}
 
     @override
     def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
-        yield slice(None), self._rows(parameters, frame).score_residuals(interim["hazards"], interim)
+        yield slice(None), self._rows(parameters, frame).score_residuals(interim["hazards"], centres=interim)
 
     def _rows(self, parameters: Floats, frame: Frame) -> RowTerms:
         predictors = self.design.predictors(frame, parameters) - self.mean_offset
@@ -172,6 +185,10 @@ class AcrossSites(CoxLikelihood):
     def _exponents(self, interim: Memory) -> Any:
         """Return the power of two by which the sites scale the sums of each event time."""
         return interim.get("exponents", np.zeros(len(self.timeline.times))).astype(np.int32)
+
+
+def _is_second_round(interim: Memory) -> bool:
+    return "hazards" in interim
 
 
 def _added(*parts: Memory) -> dict[str, Any]:

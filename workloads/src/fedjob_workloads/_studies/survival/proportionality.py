@@ -27,6 +27,7 @@ from fedjob_workloads._studies.survival.likelihood import CoxLikelihood
 GLOBAL: Final = "GLOBAL"
 """R's name for the test of all terms together."""
 _SINGULAR: Final = 1e-11
+"""The share of a twin's variance below which the rest is rounding, as when all events are at one time."""
 
 
 @dataclass(frozen=True)
@@ -48,10 +49,15 @@ class Proportionality(Task):
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         derivatives = self.likelihood.combine(self.fit["at"], memory, totals)
-        return {DONE: 1, **derivatives._asdict()} if isinstance(derivatives, Derivatives) else derivatives
+        if not isinstance(derivatives, Derivatives):  # the likelihood needs another round, with this as its memory
+            return derivatives
+        return {DONE: 1, **derivatives._asdict()}
 
     def tests(self, memory: Memory, without: Collection[int]) -> list[tuple[str, HypothesisTest | None]]:
-        """Return the test of each term and of all, without some columns; ``None`` if the events do not allow it."""
+        """Return the name and the test of each term, and last of all terms; ``None`` if the events allow no test.
+
+        ``without`` has the positions of the columns that are left out, since they have no estimate.
+        """
         columns = self.likelihood.design.columns
         tested = [position for position in range(len(columns)) if position not in without]
         by_term: dict[str, list[int]] = {label(column.term): [] for column in columns}
@@ -61,6 +67,7 @@ class Proportionality(Task):
         plain = slice(len(columns))
         twins = slice(len(columns), None)
         information = memory["information"]
+        # Regress the twins' scores on those of the plain columns, and keep what is left.
         slopes = information[twins, plain] @ self.fit["covariance"]
         score = memory["score"][twins] - slopes @ memory["score"][plain]
         variance = information[twins, twins] - slopes @ information[plain, twins]
@@ -70,9 +77,10 @@ class Proportionality(Task):
             if not positions:
                 return None
             term_variance = variance[np.ix_(positions, positions)]
-            if np.linalg.eigvalsh(term_variance)[0] <= _SINGULAR * unadjusted_variances[positions].max():
+            smallest_eigenvalue = np.linalg.eigvalsh(term_variance)[0]
+            if smallest_eigenvalue <= _SINGULAR * unadjusted_variances[positions].max():
                 return None
             statistic = float(score[positions] @ np.linalg.solve(term_variance, score[positions]))
-            return chi_squared_test(name, "Score", statistic, len(positions))
+            return chi_squared_test(name, "Score", statistic, degrees=len(positions))
 
         return [(name, test(name, positions)) for name, positions in (*by_term.items(), (GLOBAL, tested))]

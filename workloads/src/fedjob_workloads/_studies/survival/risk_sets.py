@@ -38,7 +38,7 @@ class Timeline(NamedTuple):
         """The slot of each *cell*. Every slot has one; after them, those with tied events have a second for these."""
         return np.concatenate([np.arange(len(self.times)), np.flatnonzero(self.events > 1)])
 
-    def passed(self, strata: Any, times: Floats) -> Any:
+    def slots_up_to(self, strata: Any, times: Floats) -> Any:
         """Return the number of slots up to and including each row's stratum and time."""
         edges, ranks = np.unique(self.times - self.tolerance, return_inverse=True)
         # With ranks for times, a stratum and a time become one integer that sorts as the pair does.
@@ -53,6 +53,7 @@ def timeline_of(strata: Any, times: Floats, events: Any, tolerance: float) -> Ti
     ordered = np.unique(times)
     distinct = ordered[np.diff(ordered, prepend=-np.inf) > tolerance]
     ranks = np.searchsorted(distinct, times, "right") - 1
+    # A stratum and the rank of a time become one integer, which sorts as the pair does.
     width = len(distinct) + 1
     keys, slots = np.unique(strata * width + ranks, return_inverse=True)
     return Timeline(
@@ -85,8 +86,9 @@ class RiskSets:
     """A site's rows in the cells of a timeline."""
 
     def __init__(self, timeline: Timeline, strata: Any, times: Times) -> None:
-        first = timeline.passed(strata, times.start)
-        last = timeline.passed(strata, times.stop) - 1
+        # Each row is at risk from its first slot to its last.
+        first = timeline.slots_up_to(strata, times.start)
+        last = timeline.slots_up_to(strata, times.stop) - 1
         self.timeline = timeline
         self.has_event = times.has_event
         self.is_compared = first <= last
@@ -97,13 +99,15 @@ class RiskSets:
         self._size = len(timeline.cells)
 
         # In its last slot, a tied event moves to the second cell.
-        tied_rows = np.flatnonzero(self.has_event)[timeline.events[self.event_slots] > 1]
-        second_cells = len(timeline.times) - 1 + np.cumsum(timeline.events > 1)
-        self._runs = list(_runs(tied_rows, second_cells[last[tied_rows]], 1, _FORWARD))
+        has_ties = timeline.events > 1
+        tied_rows = np.flatnonzero(self.has_event)[has_ties[self.event_slots]]
+        second_cells = len(timeline.times) - 1 + np.cumsum(has_ties)  # by slot; they follow all first cells
+        self._runs = list(_runs(tied_rows, second_cells[last[tied_rows]], width=1, direction=_FORWARD))
         last[tied_rows] -= 1
 
         # The highest bit in which the ends of a range differ gives the width that puts them into neighbouring blocks.
-        levels = np.where(first <= last, np.frexp(first ^ last)[1], -1)
+        # For 2 and 5, or 010 and 101, it is the third: the level is 3, and the width 4. An empty range gets -1.
+        levels = np.where(first <= last, _bit_lengths(first ^ last), -1)
         for level in range(levels.max() + 1):
             rows = np.flatnonzero(levels == level)
             width = 1 << max(level - 1, 0)
@@ -116,7 +120,8 @@ class RiskSets:
         sums = np.zeros(2 * self._size)  # the last block may reach beyond the last cell
         for runs in self._runs:
             part = sums[runs.cells]
-            part += runs.accumulated(np.bincount(runs.positions, by_row[runs.rows], len(part)), runs.direction)
+            at_beginnings = np.bincount(runs.positions, weights=by_row[runs.rows], minlength=len(part))
+            part += runs.accumulated(at_beginnings, runs.direction)
         return sums[: self._size]
 
     def by_row(self, by_cell: Floats) -> Floats:
@@ -124,8 +129,14 @@ class RiskSets:
         sums = np.zeros(len(self.has_event))
         padded = np.concatenate([by_cell, np.zeros(self._size)])
         for runs in self._runs:
+            # Summing against the direction brings the total of each run to the cell at which it begins.
             sums[runs.rows] += runs.accumulated(padded[runs.cells], -runs.direction)[runs.positions]
         return sums
+
+
+def _bit_lengths(integers: Any) -> Any:
+    _, exponents = np.frexp(integers)
+    return exponents
 
 
 def _runs(rows: Any, cells: Any, width: int, direction: int) -> Iterator[_Runs]:

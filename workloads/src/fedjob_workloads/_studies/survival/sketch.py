@@ -23,7 +23,9 @@ _MAX_PASSES: Final = 200
 
 def sketch_shape(capacity: int, limbs: int) -> tuple[int, int]:
     """Return the shape for some number of distinct keys. A cell has a count, the key, and two checksums."""
-    return _PARTS * (capacity * 9 // 20 + 32), 1 + limbs + _CHECKSUMS
+    # That is 1.35 cells for each key, where a large table needs about 1.22. A small one needs the spare cells.
+    cells = _PARTS * (capacity * 9 // 20 + 32)
+    return cells, 1 + limbs + _CHECKSUMS
 
 
 def sketch(keys: Any, counts: Any, cells: int, salt: int) -> Any:
@@ -55,8 +57,10 @@ def listed(total: Any, salt: int) -> tuple[Any, Any] | None:
 
 def _single_keys(table: Any, salt: int) -> tuple[Any, Any]:
     """Return the keys that have a cell to themselves, with their counts."""
-    used = table[table[:, 0] > 0]
+    is_used = table[:, 0] > 0  # column 0 has the counts
+    used = table[is_used]
     counts = used[:, 0]
+    # If a cell has a single key, dividing by the count gives that key and its checksums.
     means, remainders = np.divmod(used[:, 1:], counts[:, None])
     candidates = means[:, :-_CHECKSUMS]
     _, checksums = _hashed(candidates, len(table), salt)
@@ -72,7 +76,10 @@ def _hashed(keys: Any, cells: int, salt: int) -> tuple[Any, Any]:
         state = _mixed(state + limb[:, None])
     numbers = (state >> (64 - LIMB_BITS)).astype(np.int64)
     width = cells // _PARTS
-    return numbers[:, :_PARTS] % width + width * np.arange(_PARTS), numbers[:, _PARTS:]
+    part_starts = width * np.arange(_PARTS)
+    places = numbers[:, :_PARTS] % width + part_starts
+    checksums = numbers[:, _PARTS:]
+    return places, checksums
 
 
 def _mixed(words: Any) -> Any:

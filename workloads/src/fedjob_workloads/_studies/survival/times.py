@@ -46,7 +46,9 @@ def exact_times(frame: Frame, events: Any) -> Times:
     formula = frame.selection.formula
     assert formula.time is not None
     start = frame.numbers(formula.start) if formula.start else np.full(len(frame), -np.inf)
-    return Times(start, np.abs(frame.numbers(formula.time)), events > 0)  # -0.0 has other bits than 0.0
+    # No time is negative. But -0.0 must become 0.0, since the sites match event times by their bits.
+    stop = np.abs(frame.numbers(formula.time))
+    return Times(start, stop, has_event=events > 0)
 
 
 def tolerance_at(mean_time: float) -> float:
@@ -69,7 +71,10 @@ def combinations(columns: Iterable[Any], rows: int) -> Any:
 
 
 def local_strata(frame: Frame) -> Any:
-    """Return each row's stratum, numbered by first rows so that sums do not depend on how a file was saved."""
+    """Return each row's stratum, as the position of that stratum's first row.
+
+    The codes of categories depend on the file's format. With them, so would the order of sums, and their last bits.
+    """
     columns = (frame.values[node.key].data for node in frame.selection.formula.strata if node.columns)
     _, first_rows, codes = np.unique(combinations(columns, len(frame)), return_index=True, return_inverse=True)
     return first_rows[codes]

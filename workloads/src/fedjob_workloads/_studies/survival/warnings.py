@@ -39,15 +39,17 @@ def survival_warnings(plan: Plan) -> Iterator[str]:
 
 
 def _censored_levels(plan: Plan) -> list[str]:
-    """Return the values of the event's column that count as no event, as far as the census knows them."""
+    """Return the values of the event's column that count as no event, as far as round 1 has counted them."""
     event = plan.formula.outcome
-    if source_column(event):
+    if source_column(event):  # a column as it is
         return [level for level in plan.outcome.levels if level not in plan.outcome.events]
+    # The event is an expression such as status == "relapse". Evaluate it once for each level of its column.
     column, *others = distinct(node for node in event.walk() if node.kind == "Column")
     if others or column.key not in plan.level_rows:
         return []
     levels = plan.levels(column)
-    one_row_each = Values(np.arange(len(levels), dtype=float), "Category", levels, column.key in plan.worded)
+    codes = np.arange(len(levels), dtype=float)
+    one_row_each = Values(codes, "Category", levels, is_worded=column.key in plan.worded)
     try:
         is_event = evaluate(event, dict.fromkeys(column.columns, one_row_each)).data
     except FormulaError:  # each site has computed it, but the pooled levels may mix words and codes
@@ -72,6 +74,7 @@ def _selects_one_cause(event: Node, time: Node) -> bool:
 
 
 def _outcome_among_terms(formula: Formula, time: Node) -> Iterator[str]:
+    # The time of entry is known from the beginning, so a term may use it.
     known_later = (time.columns | formula.outcome.columns) - _origin_columns(time)
     if formula.start:
         known_later -= formula.start.columns

@@ -20,7 +20,8 @@ def standardised_difference(groups: Sequence[Summary]) -> float | None:
     """Return the absolute difference; of more than two groups, its mean over all pairs."""
     differences = []
     for first, second in combinations(groups, 2):
-        difference_of = _of_levels if first.counts else _of_numbers
+        is_category = bool(first.counts)
+        difference_of = _of_levels if is_category else _of_numbers
         differences.append(difference_of(first, second))
     if not differences or not all(map(math.isfinite, differences)):
         return None
@@ -39,11 +40,13 @@ def _of_numbers(first: Summary, second: Summary) -> float:
 
 def _of_levels(first: Summary, second: Summary) -> float:
     counts = np.array([first.counts, second.counts], dtype=float)
-    if not counts.all(axis=0).any():  # groups without a common level are infinitely far apart
+    have_common_level = counts.all(axis=0).any()
+    if not have_common_level:  # such groups are infinitely far apart
         return math.nan
     shares = counts / counts.sum(axis=1, keepdims=True)  # of the shape (2, levels)
-    shares = shares[:, counts.any(axis=0)]
+    shares = shares[:, counts.any(axis=0)]  # only the levels that occur
     shares = shares[:, 1:]  # the first level follows from the others
+    # The mean of the two groups' multinomial covariances, diag(p) - p pᵀ.
     covariance = (np.diag(shares.sum(axis=0)) - shares.T @ shares) / 2
     difference = shares[0] - shares[1]
     return math.sqrt(max(difference @ np.linalg.solve(covariance, difference), 0))

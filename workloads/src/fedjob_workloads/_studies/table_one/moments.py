@@ -7,6 +7,9 @@
 
 Each variable has a *table* with a row for each group, where group 0 has all rows. The memory's ``rows`` says how many
 of these each table has: none, only group 0, or all. Its ``cells`` are the entries of all tables in one flat array.
+
+A `Samples` is one variable in all groups, and the *frame* has a site's analysed rows. A variable is *measured* if it
+has other numbers than 0 and 1.
 """
 
 from collections.abc import Mapping, Sequence
@@ -37,7 +40,7 @@ class Moments(Task):
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        if not memory:
+        if _is_round_of_flags(memory):
             about = "for each variable of Table 1, whether it has a small cell, and other numbers than 0 and 1"
             return {"flags": Sum((len(self.variables), 3), about=about)}
         size = sum(rows * width for rows, width in self._shapes(memory))
@@ -45,9 +48,9 @@ class Moments(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        if not memory:
+        if _is_round_of_flags(memory):
             return {"flags": np.array([_flags(samples, frame) for samples in self.variables], dtype=float)}
-        pooled_tables = self.tables(memory) if "cells" in memory else None
+        pooled_tables = self.tables(memory) if _has_means(memory) else None
         cells = [np.zeros(0)]
         for position, samples in enumerate(self.variables):
             for group in range(int(memory["rows"][position])):
@@ -57,15 +60,16 @@ class Moments(Task):
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        if not memory:
+        if _is_round_of_flags(memory):
             return self._after_flags(totals["flags"])
-        if "cells" not in memory:
+        if not _has_means(memory):
             return {**memory, **totals}
         return {**memory, **totals, DONE: 1}
 
     def _after_flags(self, flags: Floats) -> Memory:
         withheld_overall, withheld_by_group, is_measured = flags.T > 0
-        rows = np.where(withheld_by_group, 1, 1 + len(self.variables[0].groups))
+        groups = len(self.variables[0].groups)  # the same for all variables
+        rows = np.where(withheld_by_group, 1, 1 + groups)
         rows = np.where(withheld_overall, 0, rows)
         memory = {"rows": rows, "is_measured": is_measured}
         if not rows.any():
@@ -73,8 +77,18 @@ class Moments(Task):
         return memory
 
     def _shapes(self, memory: Memory) -> list[tuple[int, int]]:
+        # A category has a count for each level. A number has its count, sum and squared deviations.
         widths = [len(samples.levels) or 3 for samples in self.variables]
         return [(int(rows), width) for rows, width in zip(memory["rows"], widths, strict=True)]
+
+
+def _is_round_of_flags(memory: Memory) -> bool:
+    return not memory
+
+
+def _has_means(memory: Memory) -> bool:
+    """Return whether the second round has pooled the counts and sums."""
+    return "cells" in memory
 
 
 def _table_row(samples: Samples, values: Floats, pooled_row: Floats | None) -> Floats:
@@ -94,5 +108,5 @@ def _flags(samples: Samples, frame: Frame) -> tuple[bool, bool, bool]:
     overall, by_group = samples.withholds(frame)
     if overall or samples.levels:
         return overall, by_group, False
-    is_binary = np.isin(samples.values(frame, 0), (0, 1)).all()
+    is_binary = np.isin(samples.values(frame, group=0), (0, 1)).all()
     return overall, by_group, not is_binary

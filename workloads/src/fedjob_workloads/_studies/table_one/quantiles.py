@@ -59,7 +59,7 @@ class Quartiles(Task):
     def quartiles(self, memory: Memory) -> Iterator[tuple[tuple[float, float, float], bool]]:
         """Yield the quartiles of each distribution, by R's type 7, and whether they are exact."""
         values = list(map(_shortest_decimal, memory["low"], memory["high"]))
-        neighbours = np.array(values).reshape(-1, 2, 3)
+        neighbours = np.array(values).reshape(-1, 2, 3)  # (distributions, lower and upper, quartiles)
         lower = neighbours[:, 0]
         upper = neighbours[:, 1]
         quartiles = lower + (self._positions % 1) * (upper - lower)
@@ -85,24 +85,29 @@ class Quartiles(Task):
             samples, group, *_ = self.distributions[target // _TARGETS]
             winsorised = frame.once(("sorted", samples, group), partial(_winsorised, samples, group, frame))
             below.append(np.searchsorted(winsorised.values, bounds[1:-1], side="right"))
-            in_tail.append(float(bounds[0] <= winsorised.exact_above or bounds[-1] >= winsorised.exact_below))
+            touches_lower_tail = bounds[0] <= winsorised.exact_above
+            touches_upper_tail = bounds[-1] >= winsorised.exact_below
+            in_tail.append(float(touches_lower_tail or touches_upper_tail))
         return {"below": below, "in_tail": in_tail}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         targets, bounds = self._open_targets(memory)
         ranks = np.hstack([np.floor(self._positions), np.ceil(self._positions)]).ravel() + 1
+        # A target lies beyond each threshold that has fewer values than its rank.
         kept_parts = (totals["below"] < ranks[targets, None]).sum(axis=1)
         rows = np.arange(len(targets))
         after = {name: np.array(values) for name, values in (memory or self._initial_memory).items()}
         after["low"][targets] = bounds[rows, kept_parts]
         after["high"][targets] = bounds[rows, kept_parts + 1]
         after["is_open"] = self._is_too_wide(after["low"], after["high"])
+        # A wide interval often touches a tail, so only the flag of a target's last round counts.
         after["in_tail"][targets] = (totals["in_tail"] > 0) & ~after["is_open"][targets]
         return after if after["is_open"].any() else {**after, DONE: 1}
 
     def _is_too_wide(self, low: Floats, high: Floats) -> Any:
         size = np.maximum(np.abs(low), np.abs(high))
+        # The lower limit ends the search for a value of 0. The upper one keeps the digits of 1,000,000 ± 1.
         wanted_width = PRECISION * np.clip(size, 1e-5 * self._reach, self._reach)
         least_possible_width = 4 * np.spacing(size)
         return high - low > np.maximum(wanted_width, least_possible_width)
@@ -114,7 +119,7 @@ class Quartiles(Task):
 
     @cached_property
     def _reach(self) -> Floats:
-        """The farthest that each target can be from its mean. Cantelli's inequality allows √3 standard deviations."""
+        """The farthest that each target can be from its mean. A quartile is within √3 deviations (Cantelli)."""
         reaches = [2 * distribution.deviation + 1e-12 * abs(distribution.mean) for distribution in self.distributions]
         return np.repeat(reaches, _TARGETS)
 
@@ -148,9 +153,10 @@ def _winsorised(samples: Samples, group: int, frame: Frame) -> _Winsorised:
         patients = patients[np.argsort(unsorted)]
         minima = _first_of_each_patient(values, patients)
         maxima = _first_of_each_patient(values[::-1], patients[::-1])
+    # So many patients are moved at each end, but never past the median.
     tail = min(frame.consent.min_cell - 1, (len(minima) - 1) // 2)
     if tail < 1:
-        return _Winsorised(values, -np.inf, np.inf)
+        return _Winsorised(values, exact_above=-np.inf, exact_below=np.inf)
     low = minima[tail]
     high = maxima[-1 - tail]
     return _Winsorised(
@@ -167,5 +173,6 @@ def _first_of_each_patient(values: Floats, patients: Any) -> Floats:
 
 def _shortest_decimal(low: float, high: float) -> float:
     """Return the number with the fewest digits in an interval, such as 61.5 in 61.499998 to 61.500001."""
-    candidates = (0.0, *(float(f"{(low + high) / 2:.{digits}e}") for digits in range(17)))
+    middle = (low + high) / 2
+    candidates = (0.0, *(float(f"{middle:.{digits}e}") for digits in range(17)))
     return next(value for value in candidates if low <= value <= high)

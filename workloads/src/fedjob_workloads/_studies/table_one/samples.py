@@ -33,6 +33,7 @@ class Samples:
     levels: Levels
     """The levels of a category; empty for numbers."""
     by: Node | None
+    """The column that defines the groups, such as the arm of a trial."""
     groups: Levels
     """The levels of ``by``."""
     outcome: Outcome | None = None
@@ -41,7 +42,7 @@ class Samples:
     def values(self, frame: Frame, group: int) -> Floats:
         """Return a group's known numbers or positions of levels; raise `DisclosureError` if they are withheld."""
         overall, by_group = self.withholds(frame)
-        is_withheld = by_group if group else overall
+        is_withheld = overall if group == 0 else by_group
         if is_withheld:
             raise DisclosureError(
                 f"Table 1 asks for {self.variable.text}, which this site has withheld; start a new job"
@@ -58,19 +59,20 @@ class Samples:
 
     def withholds(self, frame: Frame) -> tuple[bool, bool]:
         """Return whether the site has a small cell in all its rows, and in some group."""
-        if frame.consent.min_cell <= 1:
+        if frame.consent.min_cell <= 1:  # the site allows small groups
             return False, False
         return frame.once(("withholds", self), lambda: self._find_small_cells(frame))
 
     def _find_small_cells(self, frame: Frame) -> tuple[bool, bool]:
-        if self.levels and not self.outcome and frame.has_rare_level(self.variable):
+        is_category = bool(self.levels) and not self.outcome
+        if is_category and frame.has_rare_level(self.variable):
             return True, True
-        codes: list[int | None] = [None]
+        codes: list[int | None] = [None]  # all rows
         if self.by:
             # The rows in which `by` is missing, with the code -1, would follow by subtraction.
             codes += range(-1, len(self.groups))
-        is_small = [self._has_small_cell(*self._known(frame, code), frame.consent.min_cell) for code in codes]
-        return is_small[0], any(is_small)
+        overall, *by_group = [self._has_small_cell(*self._known(frame, code), frame.consent.min_cell) for code in codes]
+        return overall, overall or any(by_group)
 
     def _known(self, frame: Frame, code: int | None) -> tuple[Floats, Array | None]:
         """Return the values that are not missing and their patients, for one code of ``by`` or for all rows."""
@@ -87,7 +89,8 @@ class Samples:
         return np.compress(is_known, values), patients_of(frame.patients, is_known)
 
     def _has_small_cell(self, values: Floats, patients: Array | None, min_cell: int) -> bool:
-        if self.levels or np.isin(values, (0, 1)).all():
+        is_shown_as_counts = bool(self.levels) or np.isin(values, (0, 1)).all()
+        if is_shown_as_counts:
             cells = patients_by_value(values, patients)
         else:
             cells = np.array([patient_total(len(values), patients), differing_patients(values, patients)])
