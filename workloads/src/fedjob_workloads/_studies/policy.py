@@ -3,6 +3,9 @@
 A study is a job with a formula such as ``ill ~ age + arm``. A formula can single out a patient, so only a site with a
 strict policy accepts one. The site never parses a formula's text: it takes the syntax tree that the coordinator's
 program has built. Sites, the hub and the coordinator's forecast load this part; it reads no file.
+
+A site's *terms* are its rules, and its *consents* are the exceptions that it grants. It publishes them in its *offer*,
+from which the coordinator *foresees* its objections.
 """
 
 from collections.abc import Iterable, Iterator
@@ -58,7 +61,8 @@ class StudyPolicy(WorkloadPolicy):
             yield from rules.model_objections(terms.trainers, model)
         yield from map(Objection, rules.event_time_refusals(study, terms.consents))
         if not terms.consents.site_estimates:
-            # An offer does not tell whether the site also refuses a baseline of its own.
+            # An offer does not tell whether the site also refuses its own intercept, as in "+ .site". So only terms
+            # with its own effects are foreseen.
             yield from map(Objection, rules.site_estimate_refusals(study.selection().formula, with_baseline=False))
 
     @override
@@ -67,6 +71,7 @@ class StudyPolicy(WorkloadPolicy):
         if study is None:
             return ColumnUse(frozenset(), takes_all=False)
         selection = study.selection(offered)
+        # The dot in "ill ~ ." stands for all other columns.
         return ColumnUse(selection.read | selection.grouping, takes_all=study.has_dot)
 
     @override
@@ -143,7 +148,8 @@ def _selection_at_any_site(study: StudyParameters) -> Selection:
 
 
 def _outcome_text(study: StudyParameters) -> str:
-    return study.formula.arguments[0].text
+    left_side = study.formula.arguments[0]
+    return left_side.text
 
 
 def _stated_model(study: StudyParameters) -> str | None:
@@ -155,7 +161,7 @@ def _model_by_outcome(study: StudyParameters, data: DataTerms) -> str | None:
     """Return the regression that a site will choose for a study that states none, if its offer shows that."""
     if _stated_model(study):
         return None
-    if study.positive:
+    if study.positive:  # it names the values that count as the event
         return "logistic"
     outcome = study.selection().formula.outcome
     if outcome.kind != "Column":

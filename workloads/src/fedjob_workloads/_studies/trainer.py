@@ -2,6 +2,9 @@
 
 A study trains nothing. It reads the table through its formula, which gives the *frame*: the study's variables in the
 complete rows of its subset. Its first round, the *census*, counts rows and levels.
+
+The *survey* compares the sites' columns before round 1, and gives the *preparation*: the columns and levels that all
+sites use. A site's *outline* adds rough figures about the study's subset, dates and computed terms.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -54,7 +57,7 @@ class StudyTrainerPart(TrainerPart):
         first_source = next(iter(sources.values()))
         study = _frame_of(first_source.site).selection.parameters
         question = InputSurvey(study=study).question_after(survey, preparation)
-        if question is None:
+        if question is None:  # there is nothing to compare
             return survey
         outlines = {name: source.site.outline(question.inputs, source.limits) for name, source in sources.items()}
         return with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
@@ -80,7 +83,8 @@ class StudyTrainerPart(TrainerPart):
             errors = (with_names(str(error)),)
             return Rehearsal(survey.model_copy(update={"errors": errors}), preparation=None)
         selection = study.selection(feature.key for feature in preparation.features)
-        plan = Plan(Census(selection, preparation), {CENSUS: within(state.arrays, CENSUS)})
+        census_totals = within(state.arrays, CENSUS)
+        plan = Plan(Census(selection, preparation), memories={CENSUS: census_totals})
         flow = FlowSection(plan)
         warnings = (*survey.warnings, *map(with_names, flow.warnings()))
         census = StudyResult(version=__version__, **flow.results())
@@ -88,7 +92,7 @@ class StudyTrainerPart(TrainerPart):
 
     @override
     def trial_round(self, config: ClientConfig, site: SiteTable) -> TrialRound:
-        """Only count rows: the census of one site would refuse what others make up for, such as a lack of events."""
+        """Only count rows. A census of this site alone could fail without need, as when only others have events."""
         frame = _frame_of(site)
         rows = f"{len(frame)} of {frame.offered} rows"
         return TrialRound(

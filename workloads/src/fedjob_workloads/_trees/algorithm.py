@@ -28,14 +28,17 @@ from fedjob_protocol.algorithms import (
     Traits,
 )
 from fedjob_protocol.declaration import built_in
-from fedjob_workloads._trees.boosting.answers import respondent
+from fedjob_workloads._trees.boosting.answers import cached_respondent
 from fedjob_workloads._trees.boosting.growth import CHANGED, next_round
 from fedjob_workloads._trees.boosting.start import forest_of, preparation_of
 from fedjob_workloads._trees.boosting.units import total_loss
 from fedjob_workloads._trees.parameters import BOOSTING, TRAINING_LOSS, TreeParameters
 
 _HAS_LOSS: Final = "hasLoss"
-"""A note from `Boosting.queries` to `Boosting.update`: the earlier trees' unit holds the loss of every row."""
+"""A note from `Boosting.queries` to `Boosting.update` that the sites' loss can be read.
+
+They sum it for the earlier trees, at those trees' magnitude. If that had to grow, some rows' losses were cut off.
+"""
 
 
 @built_in(BOOSTING, TreeParameters)
@@ -53,7 +56,7 @@ class Boosting(TreeParameters, Algorithm):
 
     @override
     def check_disclosure(self, state: State, site: Site) -> None:
-        if site.min_cell == 1:
+        if site.min_cell == 1:  # the site allows groups of any size
             return
         if "leaf rows" not in site.cache:
             site.cache["leaf rows"] = rows_for_patients(site.min_cell, site.table.patients)
@@ -66,29 +69,32 @@ class Boosting(TreeParameters, Algorithm):
     def queries(self, state: State) -> Generator[Query, Any, State]:
         before = forest_of(state)
         after = yield from next_round(before, preparation_of(state), self)
-        has_loss = before.rounds and before.magnitude[0] == after.magnitude[0]
+        has_same_magnitude = before.magnitude[0] == after.magnitude[0]
+        has_loss = before.rounds > 0 and has_same_magnitude
         return state.replace(model=after.tensors(), notes={_HAS_LOSS: ""} if has_loss else {})
 
     @override
     def answer(self, state: State, query: Query, site: Site) -> Any:
-        with respondent(state, site) as responder:
-            return responder.answer(query, self)
+        with cached_respondent(state, site) as respondent:
+            return respondent.answer(query, self)
 
     @override
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
-        with respondent(state, site) as responder:
-            return {"rows": len(site.table), "loss": responder.loss()}
+        with cached_respondent(state, site) as respondent:
+            return {"rows": len(site.table), "loss": respondent.loss()}
 
     @override
     def update(self, state: State, totals: Totals) -> State:
         model = state.model
         rows = float(totals["rows"])
-        last_root = -int(model["sizes"][-1])
+        last_root = -int(model["sizes"][-1])  # the last tree's first node, counted from the end of all nodes
         if rows != model["rows"][last_root]:
             raise AlgorithmError(CHANGED)
         if _HAS_LOSS not in state.notes:
             return state
-        loss = total_loss(int(model["classes"][0]), int(model["magnitude"][0]), totals["loss"])
+        (classes,) = model["classes"]
+        (magnitude,) = model["magnitude"]
+        loss = total_loss(int(classes), int(magnitude), totals["loss"])
         return state.replace(notes={TRAINING_LOSS: f"{loss / rows:.8g}"})
 
     @override

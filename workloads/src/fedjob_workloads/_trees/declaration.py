@@ -15,8 +15,8 @@ class Trees:
     traits = ModelTraits(
         title="Gradient-boosted trees",
         algorithm=BOOSTING,
-        takes_raw_inputs=True,
-        has_open_label=True,
+        takes_raw_inputs=True,  # nothing is scaled, and missing values stay
+        has_open_label=True,  # the label's values decide between classes and a number
         uses_all_cores=True,
         is_forest=True,
     )

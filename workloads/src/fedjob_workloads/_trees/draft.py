@@ -3,6 +3,9 @@
 The command line drafts every job that predicts a label, from files or from a federation's catalogue, and asks `DRAFT`
 for what is special about trees. They need no strategy, they stop early when the held-out loss stops falling, and the
 label's values decide whether they predict classes or a number. *Notes* explain such choices to the user.
+
+The *catalogue* lists the columns that a federation's sites offer. With files, a *rehearsal* has read them as the job
+would; its *preparation* has the inputs and classes. Secure aggregation needs columns to be *declared* in the manifest.
 """
 
 from collections.abc import Sequence
@@ -73,8 +76,10 @@ class TreeDrafting(Drafting):
         if preparation:
             notes.append(_outcome_note(preparation.classes))
             held_out = sum(site.summary.held_out for site in rehearsal.survey.sites)
-            if held_out < LEAST_HELD_OUT and _remove_early_stopping(spec):
-                notes.append(f"early stopping is off, as it needs at least {LEAST_HELD_OUT} held-out rows")
+            if held_out < LEAST_HELD_OUT:
+                was_removed = _remove_early_stopping(spec)
+                if was_removed:
+                    notes.append(f"early stopping is off, as it needs at least {LEAST_HELD_OUT} held-out rows")
             notes += _stopping_notes(spec)
         if needs_declarations(document, rehearsal):
             notes += declare_inputs(document, rehearsal)
@@ -143,7 +148,8 @@ def _is_numeric_label(config: ClientConfig, key: str, label: ColumnBySite) -> bo
     if not any(offered.kind for offered in label.values()):
         raise UsageError(f"the catalogue does not tell the kind of the label; {UNSTATED}")
     sites_that_list_values = [site for site, offered in label.items() if offered.categories]
-    if 2 * len(sites_that_list_values) < len(label):
+    is_mostly_unlisted = 2 * len(sites_that_list_values) < len(label)
+    if is_mostly_unlisted:  # as for a measurement, which has too many values to list
         return True
     numbers = [float(value) for value in spellings(all_values(label)) if is_number(value)]
     return not are_classes(numbers)

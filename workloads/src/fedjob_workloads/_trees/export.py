@@ -63,7 +63,7 @@ class TreeExport(WorkloadExport):
             return {}, []
         forest, preparation = model
         trees = len(forest.sizes)
-        leaves = int((forest.columns < 0).sum())
+        leaves = int((forest.columns < 0).sum())  # a leaf splits no column, and has -1
         inputs = [feature.key for feature in preparation.inputs]
         classes = list(preparation.classes)
         output = f"the classes {shortened(classes, 10)}" if classes else "a number"
@@ -79,7 +79,7 @@ def _decoded(checkpoint: bytes) -> tuple[Forest, Preparation] | None:
     """Return the trees of a checkpoint with their columns and classes; ``None`` for another kind of model."""
     try:
         preparation = preparation_of(read_header(checkpoint).metadata)
-        if preparation is None or not preparation.is_raw:
+        if preparation is None or not preparation.is_raw:  # only trees take their inputs unscaled
             return None
         tensors, _ = decode(checkpoint)
         return Forest.of(tensors), preparation
@@ -99,14 +99,16 @@ def _columns(sites: Sequence[SurveyedSite]) -> Iterator[FileColumn]:
     for first in sites[0].summary.columns:
         summaries = list(columns[first.key].values())
         spellings: dict[str, str] = {}
-        for summary in reversed(summaries):
+        for summary in reversed(summaries):  # earlier sites overwrite later ones
             if summary.kind is Kind.CATEGORY:
                 spellings |= {level.key: level.name for level in summary.levels}
+        # A summary of numbers has levels only if they are all 0 or 1.
+        with_numbers = [summary for summary in summaries if summary.counted]
         yield FileColumn(
             key=first.key,
             name=first.name,
             spellings=spellings,
-            is_yes_or_no=all(summary.levels for summary in summaries if summary.counted),
+            is_yes_or_no=all(summary.levels for summary in with_numbers),
             is_empty=all(summary.kind is Kind.EMPTY for summary in summaries),
         )
 

@@ -3,6 +3,8 @@
 To grow a tree, a site sends a histogram of each column for each node. Deep nodes have few rows, so a histogram can
 show single patients. A site therefore takes part only if its policy lists the model explicitly. Sites and the
 coordinator's forecast load this part; it reads no file.
+
+A site's *terms* are its rules, and its *consents* are the exceptions that its policy grants under ``statistics``.
 """
 
 from collections.abc import Collection, Iterator
@@ -65,7 +67,8 @@ class TreePolicy(WorkloadPolicy):
             problem = "trees count the values below thresholds that the server chooses"
             remedy = "use another model, or allow that in the site's policy"
             yield Objection(f"statistics.allowQuantiles: {problem}; {remedy}")
-        if terms.is_strict and not terms.consents.small_groups and not secure_aggregation(job.privacy):
+        forbids_small_groups = terms.is_strict and not terms.consents.small_groups
+        if forbids_small_groups and not secure_aggregation(job.privacy):
             problem = "without secure aggregation, the histograms of trees show single rows of this site"
             remedy = "add spec.privacy.secureAggregation, or state the exception in the site's policy"
             yield Objection(f"statistics.allowSmallGroups: {problem}; {remedy}")
@@ -99,7 +102,7 @@ class TreePolicy(WorkloadPolicy):
 
 
 def _has_tree_model(job: ClientConfig) -> bool:
-    """Return false for a job that has only the algorithm of trees. A custom trainer's model may have any name."""
+    """Return whether a job has the built-in model. A custom trainer may call its own model "trees" too."""
     return job.trainer is None and job.model.name == TREES
 
 

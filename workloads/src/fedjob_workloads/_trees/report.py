@@ -48,7 +48,10 @@ class TreeReport(WorkloadReport):
 
     @override
     def warnings(self, results: JobResults) -> Iterator[str]:
-        if results.preparation and not Forest.of(results.tensors).importance().splits.any():
+        if results.preparation is None:
+            return
+        splits_by_column = Forest.of(results.tensors).importance().splits
+        if not splits_by_column.any():
             remedy = "add rows, or lower model.parameters.minLeafRows"
             yield f"no tree has a split, so the model predicts the same for every row; {remedy}"
 
@@ -60,13 +63,14 @@ class TreeReport(WorkloadReport):
         settings = TreeParameters.model_validate(results.job.spec.model.parameters)
         objective = results.job.spec.objective
         metrics = report.metrics.overall
+        inherited_rounds = forest.rounds - results.final.round
         trees = Trees(
             rounds=forest.rounds,
             rounds_built=forest.rounds + len(results.later),
             trees_per_round=forest.outputs,
             settings=dump(settings),
             objective=objective.metric if objective else None,
-            curve=_curve(results, metrics, forest.rounds - results.final.round, report.min_cell),
+            curve=_curve(results, metrics, inherited_rounds, report.min_cell),
             importance=_importance(results, results.preparation, forest),
         )
         fields = {
@@ -90,7 +94,7 @@ class TreeReport(WorkloadReport):
         yield from super().figures(report)
         if curve := _drawn_curve(report.trees):
             yield "trees", round_chart(report, curve, named_lines=1)
-        if report.trees.used:
+        if report.trees.used:  # the columns that some tree splits
             draw = macros(report, templates(__package__).get_template("importance.svg"))
             yield "importance", draw.importance(report.trees.used[:MAX_BARS])
 
@@ -121,7 +125,10 @@ def _curve(results: JobResults, names: Collection[str], inherited: int, min_coun
 
 
 def _importance(results: JobResults, preparation: Preparation, forest: Forest) -> tuple[ColumnImportance, ...]:
-    """Return the columns from the highest gain down. Gains are rounded, as those of small leaves reveal their rows."""
+    """Return the columns from the highest *gain* down: the amount by which their splits have lowered the loss.
+
+    Gains are rounded to three digits, since the exact one of a single small split could reveal its rows' labels.
+    """
     names = {key: name_of(column) for key, column in by_column(results.survey.sites).items()}
     keys = [feature.key for feature in preparation.inputs]
     importance = forest.importance()

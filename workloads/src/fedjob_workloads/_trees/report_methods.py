@@ -26,7 +26,8 @@ def tree_methods(
     preparation = results.preparation
     assert preparation is not None
     optimism = []
-    if results.job.status.best:
+    is_chosen_by_metric = bool(results.job.status.best)
+    if is_chosen_by_metric:
         optimism.append("These rows also chose the number of trees, so the metrics are slightly optimistic.")
     sentences = [
         *data.tables(results),
@@ -54,7 +55,8 @@ def _boosting(results: JobResults, trees: Trees, settings: TreeParameters) -> It
         f"{settings.depth}, a learning rate of {settings.learning_rate:g}, an L2 penalty of {settings.l2:g}, and at "
         f"least {settings.min_leaf_rows:,} training {rows} in each leaf."
     )
-    if inherited_rounds := trees.rounds - results.final.round:
+    inherited_rounds = trees.rounds - results.final.round  # the model has more rounds than this job has run
+    if inherited_rounds:
         inherited = _tree_count(inherited_rounds, trees)
         yield f"The first {inherited} came from an earlier model, which may have had other settings."
 

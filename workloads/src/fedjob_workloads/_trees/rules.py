@@ -70,7 +70,8 @@ class TreeRules(Rules):
         for path, data in data_sections(spec).items():
             if data.parameters and data.parameters.get("classWeights"):
                 yield Problem(f"{path}.parameters.classWeights", f"{title} counts all rows alike; remove it")
-        if message := reversed_objective(spec):  # other jobs only warn, since they ran in earlier releases
+        # An example is maximising the loss. Other jobs only get a warning, since earlier releases accepted them.
+        if message := reversed_objective(spec):
             yield Problem("spec.objective.mode", message)
         if spec.evaluation.gpus:
             yield Problem("spec.evaluation.gpus", f"{title} uses no GPU; remove it")
@@ -96,10 +97,11 @@ RULES: Final = TreeRules()
 
 
 def _changed_training_fields(training: Training) -> Iterator[str]:
-    """Yield the fields that differ from their defaults. The API server fills those in, so they cannot be refused."""
+    """Yield the fields that the user has changed. Kubernetes fills in the defaults, so those cannot be refused."""
     for name, field in Training.model_fields.items():
         value = getattr(training, name)
-        if value and value != field.default and name not in _RULED_ELSEWHERE:
+        is_changed = value and value != field.default
+        if is_changed and name not in _RULED_ELSEWHERE:
             yield name
 
 

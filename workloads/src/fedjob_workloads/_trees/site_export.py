@@ -2,6 +2,8 @@
 
 A checkpoint knows columns and categories only by their keys, which ignore case and spacing. XGBoost needs them as a
 table spells them, so this module reads the file that the site's policy offers. The result then fits that site's tables.
+
+The site's *agent* is the program that takes part in a federation. Its folder has the policy and the received models.
 """
 
 from collections.abc import Mapping
@@ -39,7 +41,7 @@ def _write_xgboost(folder: AgentFolder, job: str, path: Path, *, is_alone: bool,
     model = read_model_file(str(received.model_file), None)
     if is_alone:
         raise SettingsError(f"job {config.job_name} has no trees that this site has grown alone; omit --alone")
-    if model.preparation is None or not model.preparation.is_raw:
+    if model.preparation is None or not model.preparation.is_raw:  # only trees take their inputs unscaled
         raise SettingsError(f"job {config.job_name} has no trees for XGBoost; omit --format")
     if path.suffix.lower() != ".json":
         raise SettingsError(f"{path}: the file is JSON, and XGBoost goes by the ending; name it {path.stem}.json")
@@ -64,7 +66,8 @@ def _offered_table(folder: AgentFolder, name: str) -> DataConfig:
     offered = folder.policy().data.get(name)
     if offered is None:
         raise SettingsError(f"the policy has no data {name}, whose file names the columns; offer them again")
-    return local_data(DataConfig(name=TABLE, path=offered.path, parameters=offered.model_extra or {}))
+    parameters = offered.model_extra or {}  # the entry's other fields, such as recode
+    return local_data(DataConfig(name=TABLE, path=offered.path, parameters=parameters))
 
 
 def _file_columns(data: DataConfig, preparation: Preparation) -> list[FileColumn]:

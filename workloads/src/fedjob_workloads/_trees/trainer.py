@@ -1,4 +1,8 @@
-"""Tell a client how to run the model ``trees``: its trainer, its reading of the table, and the site's checks."""
+"""Tell a client how to run the model ``trees``: its trainer, its reading of the table, and the site's checks.
+
+The client loads `TRAINER` with a job of boosted trees. A *source* reads the table, and a *guard* checks its rows
+against the site's policy. A checkpoint's *preparation* says how its model takes the columns.
+"""
 
 from typing import Final
 
@@ -31,7 +35,7 @@ class TreeTrainerPart(TrainerPart):
 
     @override
     def check_checkpoint(self, preparation: Preparation) -> None:
-        if not preparation.is_raw:
+        if not preparation.is_raw:  # only trees take their inputs unscaled
             raise ArchitectureError(
                 "the job has trees, but the checkpoint has another model; use the model.name of the checkpoint"
             )

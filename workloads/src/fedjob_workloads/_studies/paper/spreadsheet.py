@@ -37,7 +37,7 @@ def _model_and_flow(report: Report) -> Iterator[Line]:
     yield from field_lines(report.model, "model", report.model.name)
     yield from field_lines(report.flow, "flow", report.job)
     for variable, rows in report.flow.missing.items():
-        measures = {"isHidden": True} if rows is None else {"missing": rows}
+        measures: dict[str, float] = {"isHidden": True} if rows is None else {"missing": rows}
         yield from measure_lines(measures, "flow", variable)
 
 

@@ -149,7 +149,7 @@ def site_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float 
 class _FirstIntercept(Task):
     """Finds the intercept from which the fits start: the mean of the sites' own, weighted by their rows.
 
-    For rates such as 3 in a million, the intercept is far from zero. Steps from there would take many rounds.
+    For rates such as 3 in a million, the intercept is far from zero. Steps from zero would take many rounds.
     """
 
     design: Design

@@ -102,7 +102,8 @@ class FlowSection(Section):
             return
         name = label((outcome.variable,))
         others = [level for level in outcome.levels if level not in outcome.events]
-        is_convention = plan.formula.time is not None and outcome.events == ("2",)  # Surv() takes 2 of 1 and 2
+        # With the codes 1 and 2, R's Surv() takes 2 as the event.
+        is_convention = plan.formula.time is not None and outcome.events == ("2",)
         is_expression = source_column(outcome.variable) is None  # such as status == 2
         is_stated = bool(plan.parameters.positive) or is_expression or is_convention
         yield from event_warnings(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")

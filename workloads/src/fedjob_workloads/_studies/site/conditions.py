@@ -121,7 +121,7 @@ def _conditions(node: Node, sample: Sample) -> list[Node]:
         # pmin(x, 90) changes the rows with x > 90, pmax(x, 18) those with x < 18, and abs(x) those with x < 0.
         first, *others = operands(node)
         sign = ">" if node.is_call("pmin") else "<"
-        limit = others[0] if others else 0
+        limit: Node | float = others[0] if others else 0
         return [_compared(sign, first, limit)]
     if node.is_call("cut", "ns"):
         (operand,) = operands(node)

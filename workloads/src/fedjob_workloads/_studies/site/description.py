@@ -43,4 +43,5 @@ def audited_columns(trainer: Trainer) -> list[str] | None:
 
 
 def _columns(frame: Frame) -> list[str]:
+    """Return the columns whose values the study reads, and those by which it only groups, such as a cluster's id."""
     return sorted(frame.selection.read | frame.selection.grouping)

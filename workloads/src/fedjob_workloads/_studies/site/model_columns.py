@@ -92,8 +92,8 @@ class ModelColumns:
             return True
         if with_computed > LOST_CONCEALMENT or not computed:
             return False
-        # An outlier is badly concealed even without computed terms, and a power such as age^4 raises its concealment
-        # to about that power. The job is refused only if its terms cost much more than that.
+        # An outlier has a low concealment c even without computed terms, and a term such as age^4 may bring that down
+        # to about c⁴. The job is refused only if its terms lower it much further.
         plain_columns = [column for column in columns if set(column.term).isdisjoint(computed)]
         return with_computed < LOST_CONCEALMENT * self._concealment(plain_columns) ** 4
 

@@ -4,7 +4,7 @@ A strict site calls this before it accepts a study. There are three shapes:
 
 - A term is *dominated* if a few patients have nearly all its spread: the sum of ``age^200`` is the oldest patient's.
 - It has a *pole* if it peaks or fails at a value that the job chooses, as ``1 / (weight - 83.4)`` does.
-- It *rises and falls* if it is not monotonic in a column, as ``(weight - 83.4)^2`` does. That is harmless alone, but a
+- It *rises and falls* if it changes direction along a column, as ``(weight - 83.4)^2`` does. That is harmless alone, but a
   threshold or a steep function of it picks a value amid the others.
 
 Expressions are trees of `Node`. A group needs ``sample.min_cell`` patients.
@@ -95,7 +95,7 @@ def _changes_direction(call: Node, sample: Sample) -> bool:
     if call.is_call("abs", "^"):
         base = parts[0]
         return _crosses_zero(base, sample)
-    # Otherwise it takes a column in two operands and more than a linear form, as in age * (weight - age).
+    # Any other function counts only if a column is in two operands and it is not linear, as in age * (weight - age).
     has_each_column_once = sum(len(part.columns) for part in parts) == len(call.columns)
     if has_each_column_once:
         return False

@@ -86,7 +86,7 @@ class StudyTable(SiteTable):
         self.frame = replace(frame, is_partial=is_partial, offered_patients=patients)
 
         forbids_small_groups = consent.min_cell > 1
-        if forbids_small_groups:  # a column that only Table 1 reads is then withheld, and is no reason to refuse
+        if forbids_small_groups:  # a small group in a column that only Table 1 reads is withheld, and not refused
             self.only_described = _only_described(selection)
         self.design = self._design_for(selection)
         self.features = list(_surveyed_columns(table, selection))

@@ -83,7 +83,7 @@ def _recurs(times: Times, clusters: Any) -> bool:
 
 
 def _seems_to_recur(times: Times) -> bool:
-    """Guess without identifiers: does the next row of the file start at a row's event far more often than by chance?"""
+    """Guess without identifiers, by whether the file's next row starts at a row's event more often than by chance."""
     starts = np.sort(times.start)
     event_times = times.stop[times.has_event]
     starts_at_each_event = np.searchsorted(starts, event_times, "right") - np.searchsorted(starts, event_times)

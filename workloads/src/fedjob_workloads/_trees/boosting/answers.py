@@ -9,6 +9,10 @@ takes four things, each of which is renewed only when it is outdated::
     the partition of the rows into nodes        one level further for each query
 
 All of it follows from the site's rows, the state and one query. So a site that restarts gives the same answers.
+
+The *forest* is the model in the job's state, and its *base margin* is every row's score before the first tree. The
+*units* say which gradient the integer 1 stands for. They follow from the *magnitude*: no gradient exceeds 2 to that
+power. A row's *pair* is its two integers, for the gradient and the curvature of its loss.
 """
 
 from collections.abc import Iterator, Mapping
@@ -36,10 +40,10 @@ _CACHE_KEY: Final = "trees"
 
 
 @contextmanager
-def respondent(state: State, site: Site) -> Iterator["Respondent"]:
+def cached_respondent(state: State, site: Site) -> Iterator["Respondent"]:
     """Take a site's work out of its cache. After an error it stays out, since it may be half done."""
     cached = site.cache.pop(_CACHE_KEY, None) or Respondent(state, site)
-    cached.turn_to(state, site)
+    cached.begin_call(state, site)
     yield cached
     site.cache[_CACHE_KEY] = cached
 
@@ -56,6 +60,7 @@ class Respondent:
         self._labels = labels_of(site.table, self._preparation)
         self._weights = np.array(self._preparation.class_weights or [1.0] * len(self._preparation.classes))
         self._sorted_keys: dict[int, Array] = {}
+        """By column, its values as sorted integers. They are needed only until the bins have their edges."""
         self._partition: Partition | None = None
         self._histogrammer: Histogrammer | None = None
         self._margins = np.empty((self._forest.outputs, len(self._labels)))
@@ -64,11 +69,12 @@ class Respondent:
         self._pairs = np.empty((*self._margins.shape, 2), np.int64)
         self._gradients: Gradients | None = None
 
-    def turn_to(self, state: State, site: Site) -> None:
+    def begin_call(self, state: State, site: Site) -> None:
         """Adopt the state and the site of the current call."""
         self._table = site.table
         self._threads = site.threads
-        if state.model is not self._model:
+        is_new_model = state.model is not self._model
+        if is_new_model:
             self._model = state.model
             self._forest = forest_of(state)
 
@@ -79,7 +85,8 @@ class Respondent:
                 return np.bincount(self._labels.astype(np.int64), minlength=question.classes)
             case questions.Magnitudes():
                 self._update_margins(question.base_margin)
-                return count_magnitudes(self._margins[0] - self._labels)
+                (predictions,) = self._margins  # a regression has one margin for each row
+                return count_magnitudes(errors=predictions - self._labels)
             case questions.Labels():
                 return sum_labels(self._labels, question.magnitude)
             case questions.Ranges():
@@ -93,8 +100,11 @@ class Respondent:
         if not forest.rounds:
             return 0, 0
         self._update_margins(forest.base_margin)
-        any_units = Units(int(forest.classes[0]), MAX_ROW_BITS, int(forest.magnitude[0]))
-        return (self._gradients or self._gradients_in(any_units)).loss
+        if self._gradients is not None:
+            return self._gradients.loss
+        # The loss is computed together with the gradients, but does not depend on their units.
+        any_units = Units(forest.class_count, row_bits=MAX_ROW_BITS, magnitude=int(forest.magnitude[0]))
+        return self._gradients_in(any_units).loss
 
     def _count_ranges(self, question: questions.Ranges) -> Array:
         features = self._preparation.inputs
@@ -109,10 +119,13 @@ class Respondent:
         return np.concatenate(counts)
 
     def _histograms(self, question: questions.Histograms) -> Array:
-        """Return ``(nodes * cells + 1, 2)``. The last pair counts all rows, and those too large for the units."""
+        """Return a pair of sums for each node and bin, as ``(nodes * bins.cells + 1, 2)``.
+
+        The last pair counts all rows, and those whose gradient is too large for the units.
+        """
         units = question.units
         bins = question.bins
-        has_right_unit = not units.classes or units.magnitude == weights_magnitude(self._preparation)
+        has_right_unit = units.is_regression or units.magnitude == weights_magnitude(self._preparation)
         questions.require(has_right_unit, "its unit is not that of the classes' weights")
         self._sorted_keys.clear()
         if self._partition is None or self._histogrammer is None or not self._partition.bins.equals(bins):
@@ -143,16 +156,20 @@ class Respondent:
         return self._gradients
 
     def _update_margins(self, base_margin: Array) -> None:
-        """Bring the margins to those of the state's trees. Every way adds the same leaves in the same order."""
+        """Bring the margins to those of the state's trees, by adding only the new trees if the earlier are the same.
+
+        Leaves are added in the order of the trees either way, so the margins do not depend on what was cached.
+        """
         forest = self._forest
         before = self._margins_forest
         if forest is before:
             return
         if not forest.rounds:
+            # In round 1, the state has no base margin yet, so the query brings it.
             forest = replace(forest, base_margin=base_margin)
         if before is not None and forest.extends(before):
             added_rounds = before.rounds
-            if not np.array_equal(forest.magnitude, before.magnitude):
+            if not np.array_equal(forest.magnitude, before.magnitude):  # the cached loss has the old scale
                 self._gradients = None
         else:
             added_rounds = 0
@@ -164,10 +181,12 @@ class Respondent:
         self._margins_forest = forest
 
     def _add_trees(self, forest: Forest, first_round: int) -> None:
-        """Add the later rounds to the margins. For the last alone, the partition has most rows at their leaves."""
-        partition = self._partition
+        """Add the trees from ``first_round`` on to the margins."""
         is_only_last = first_round == forest.rounds - 1
-        if is_only_last and partition is not None and partition.add_last_round(forest, self._margins, self._threads):
-            return
+        if is_only_last and self._partition is not None:
+            # The rows are still sorted by the nodes of these trees, which spares walking them from the roots.
+            was_added = self._partition.add_last_round(forest, self._margins, self._threads)
+            if was_added:
+                return
         x = np.column_stack([column_of(self._table, feature) for feature in self._preparation.inputs])
         forest.margins(x, first_round=first_round, out=self._margins.T, threads=self._threads)

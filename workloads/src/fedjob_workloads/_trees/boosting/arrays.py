@@ -29,7 +29,8 @@ def words_for(levels: Any) -> Any:
 
 def as_bits(words: Any) -> Array:
     """Return 0 or 1 for each level of a set."""
-    return np.unpackbits(np.asarray(words).astype("<u4").view(np.uint8), bitorder="little")
+    as_bytes = np.asarray(words).astype("<u4").view(np.uint8)  # little-endian, so that level 0 comes first
+    return np.unpackbits(as_bytes, bitorder="little")
 
 
 def as_words(bits: Array) -> tuple[int, ...]:

@@ -46,7 +46,8 @@ class Bins:
         self.levels = levels
         self.edge_counts = edge_counts
         self.edges = edges
-        self.sizes = np.where(levels > 0, levels, edge_counts + 1) + 1
+        value_bins = np.where(levels > 0, levels, edge_counts + 1)
+        self.sizes = value_bins + 1  # the last bin is for missing values
         self.starts = offsets(self.sizes)
         self.cells = int(self.starts[-1])
         self._edge_starts: list[int] = offsets(edge_counts).tolist()
@@ -63,9 +64,11 @@ class Bins:
 
     def threshold(self, split: Split) -> float:
         """Return the value from which numbers go right."""
-        if split.words:
+        if split.words:  # a split of categories has no threshold
             return 0.0
-        return float(self.edges_of(split.column)[split.cut - 1] if split.cut else LOWEST)
+        if split.cut == 0:  # all numbers go right
+            return LOWEST
+        return float(self.edges_of(split.column)[split.cut - 1])
 
     def cut(self, column: int, threshold: float) -> int | None:
         """Return the first bin that goes right, or ``None`` if the threshold divides a bin."""
@@ -81,7 +84,7 @@ class Bins:
 
 
 def bins_of_forest(forest: Forest) -> Bins:
-    """Return the bins of a forest that has its edges. Each query of a round needs them."""
+    """Return the bins of a forest that has its edges. They are cached, since each query of a round needs them."""
     if forest not in _BINS_OF_FOREST:
         _BINS_OF_FOREST[forest] = Bins(forest.levels, forest.edge_counts, forest.edges)
     return _BINS_OF_FOREST[forest]
@@ -90,8 +93,9 @@ def bins_of_forest(forest: Forest) -> Bins:
 @lru_cache(2048)
 def _sides(size: int, cut: int, missing_go_left: int, words: tuple[int, ...]) -> Array:
     sides = np.zeros(size, np.uint8)
-    if words:
-        sides[:-1] = 1 - as_bits(words)[: size - 1]
+    if words:  # a split of categories
+        goes_right = as_bits(words)[: size - 1]
+        sides[:-1] = 1 - goes_right
     else:
         sides[:cut] = 1
     sides[-1] = missing_go_left

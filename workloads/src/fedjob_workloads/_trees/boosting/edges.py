@@ -43,8 +43,10 @@ def sorted_keys(values: Array) -> Array:
 def count_parts(keys: Array, prefixes: Array, shift: int) -> Array:
     """At a site: return the number of rows in each part of some ranges, as ``(ranges, 16)``."""
     borders = (prefixes[:, None] * PARTS + np.arange(PARTS + 1)) << shift
-    below = keys.searchsorted(np.maximum(borders - 1, 0).astype(np.uint32), side="right")
-    return np.diff(below * (borders > 0))
+    # The last border may be 2³², which no uint32 holds. So count the keys up to each border less 1.
+    last_keys = np.maximum(borders - 1, 0).astype(np.uint32)
+    below = keys.searchsorted(last_keys, side="right")
+    return np.diff(below * (borders > 0))  # no key is below the border 0
 
 
 def find_edges(levels: Array, parameters: TreeParameters) -> Generator[Query, Array, list[Array]]:
@@ -61,9 +63,10 @@ def find_edges(levels: Array, parameters: TreeParameters) -> Generator[Query, Ar
         columns = columns[ranges]
         prefixes = prefixes[ranges] * PARTS + parts
         rows = counts[ranges, parts]
-        if shift == SHIFTS[0]:
+        if shift == SHIFTS[0]:  # the first step sees all rows
             np.add.at(rows_by_input, columns, rows)
 
+        # A range is divided if each of its column's ranges could still get a bin, or if it fills over half a bin.
         has_few_values = closed_by_input + np.bincount(columns, minlength=inputs) <= parameters.bins
         is_large = rows * most_ranges(parameters) > rows_by_input[columns]
         # A closer look at fewer rows than a leaf has would tell their values, and hardly improve a split.
@@ -99,6 +102,7 @@ def _edges(ranges: _CountedRanges, bins: int) -> Array:
     below = _values(ranges.highest[first - 1])
     above = _values(ranges.lowest[first])
     middle = ((below.astype(np.float64) + above) / 2).astype(np.float32)
+    # Between neighbouring floats, the middle may round down to the lower one, which must stay left of the edge.
     return np.unique(np.where(middle > below, middle, above))
 
 
@@ -109,6 +113,7 @@ def _first_ranges(rows: Array, bins: int) -> Array:
     bin_size = _even_bin_size(rows, bins)
     frequent = np.flatnonzero(rows > bin_size)
     around_frequent = np.union1d(frequent, frequent + 1)
+    # Lay the ranges side by side, each as wide as its rows but at most one bin, and cut that line evenly.
     borders = np.append(0, np.cumsum(np.minimum(rows, bin_size)))
     middles = (borders[1:] + borders[:-1]) / 2
 
@@ -130,16 +135,19 @@ def _even_bin_size(rows: Array, bins: int) -> float:
     descending = np.sort(rows)[::-1][:bins]
     remaining_rows = rows.sum() - np.cumsum(descending) + descending
     sizes = remaining_rows / (bins - np.arange(bins))
-    return float(sizes[np.argmax(descending <= sizes)])
+    first_that_fits = np.argmax(descending <= sizes)
+    return float(sizes[first_that_fits])
 
 
 def _keys(values: Array) -> Array:
     """Return the key of each float32: flip all bits of a negative one, and only the sign of the others."""
     bits = (values + np.float32(0)).view(np.uint32)  # the sum turns -0 into 0
-    return np.asarray(bits ^ ((bits.view(np.int32) >> 31).view(np.uint32) | _SIGN))
+    ones_if_negative = (bits.view(np.int32) >> 31).view(np.uint32)
+    return np.asarray(bits ^ (ones_if_negative | _SIGN))
 
 
 def _values(keys: Array) -> Array:
     """Return the float32 of each key, or the nearest finite one."""
-    keys = np.clip(keys, *_keys(np.array([LOWEST, -LOWEST], np.float32)).tolist()).astype(np.uint32)
+    lowest_key, highest_key = _keys(np.array([LOWEST, -LOWEST], np.float32)).tolist()
+    keys = np.clip(keys, lowest_key, highest_key).astype(np.uint32)
     return np.where(keys >= _SIGN, keys ^ _SIGN, ~keys).view(np.float32)

@@ -11,6 +11,8 @@ of its k-th split are its nodes 2k + 1 and 2k + 2, and no array of links could f
     node          0    1    2    3    4
     columns       0   -1    3   -1   -1
     thresholds   60    0  1.5    0    0
+
+The *preparation*, which a checkpoint also has, lists the table's input columns with their levels, and the classes.
 """
 
 from collections.abc import Iterator, Mapping
@@ -103,7 +105,7 @@ class Forest:
     rows: Array
     covers: Array
     sets: Array
-    """For each split of categories, a bit for each level, which is set if the level goes right."""
+    """For each split of categories, a bit for each level, in *words* of 32. It is set if the level goes right."""
 
     @classmethod
     def empty(cls, preparation: Preparation, parameters: TreeParameters | None = None) -> Self:  # noqa: ARG003
@@ -137,6 +139,16 @@ class Forest:
         return {field.name: getattr(self, field.name).astype(_stored_type(field.name)) for field in fields(self)}
 
     @property
+    def class_count(self) -> int:
+        """The number of classes, or 0 if the forest predicts a number."""
+        return int(self.classes[0])
+
+    @property
+    def predicts_number(self) -> bool:
+        """True for a regression, and false for a classification."""
+        return self.class_count == 0
+
+    @property
     def outputs(self) -> int:
         """The number of margins of a row: that of the classes if they are more than two, otherwise 1."""
         return len(self.base_margin)
@@ -154,7 +166,8 @@ class Forest:
     @cached_property
     def set_starts(self) -> Array:
         """The first word in `sets` of each node, and the number of all words."""
-        return offsets(np.append(words_for(self.levels), 0)[self.columns])
+        words_by_column = np.append(words_for(self.levels), 0)  # the column -1 of a leaf takes the 0
+        return offsets(words_by_column[self.columns])
 
     @cached_property
     def lefts(self) -> Array:
@@ -167,7 +180,7 @@ class Forest:
 
     def fits(self, preparation: Preparation) -> bool:
         """Tell whether a preparation has the forest's numbers of classes, inputs and levels."""
-        return bool(self.classes[0] == len(preparation.classes)) and self.levels.tolist() == _levels_of(preparation)
+        return self.class_count == len(preparation.classes) and self.levels.tolist() == _levels_of(preparation)
 
     def extends(self, earlier: "Forest") -> bool:
         """Tell whether the margins of another forest are those of this one's first rounds, so a cache may go on."""
@@ -199,7 +212,8 @@ class Forest:
         x = np.ascontiguousarray(x, dtype=np.float32)
         if x.ndim != 2 or x.shape[1] != len(self.levels):
             raise ValueError(f"the trees take rows of {len(self.levels)} inputs, not an array of shape {x.shape}")
-        if not 0 <= first_round <= self.rounds or (first_round and out is None):
+        lacks_skipped_margins = first_round > 0 and out is None
+        if not 0 <= first_round <= self.rounds or lacks_skipped_margins:
             raise ValueError(f"skipping {first_round} of {self.rounds} rounds needs their margins")
         out = np.empty((len(x), self.outputs)) if out is None else out
         if out.shape != (len(x), self.outputs) or out.dtype != np.float64:
@@ -211,9 +225,11 @@ class Forest:
 
     def predictions(self, margins: Array) -> Array:
         """Return probabilities as ``(rows, classes)``, or values as ``(rows,)``."""
-        if not self.classes[0]:
+        if self.predicts_number:
             return margins[:, 0].copy()
-        scores = margins if self.outputs > 1 else np.column_stack([np.zeros(len(margins)), margins[:, 0]])
+        scores = margins
+        if self.outputs == 1:  # of two classes, the first has the score 0
+            scores = np.column_stack([np.zeros(len(margins)), margins[:, 0]])
         powers = np.exp(scores - scores.max(axis=1, keepdims=True))
         return np.asarray(powers / powers.sum(axis=1, keepdims=True))
 
@@ -249,10 +265,10 @@ class Forest:
         return Importance(gain, np.bincount(columns, minlength=inputs))
 
     def _fault(self) -> str | None:
-        """Return why the tensors are no forest, if so. Kernels check no index, so this has to cover them all."""
+        """Return why the tensors are no forest, if so. Compiled code trusts every index that passes."""
         if len(self.classes) != 1 or len(self.magnitude) != 1 or len(self.edge_counts) != len(self.levels):
             return "its description has the wrong length"
-        if self.outputs != _outputs_for(self.classes[0]) or len(self.sizes) % self.outputs:
+        if self.outputs != _outputs_for(self.class_count) or len(self.sizes) % self.outputs:
             return "its trees do not match its classes"
         if not are_edges(self.edges, self.edge_counts, self.levels):
             return "the edges of its bins are not in order"
@@ -260,10 +276,10 @@ class Forest:
             return "the sizes of its trees do not match its nodes"
         if self.columns.max(initial=-1) >= len(self.levels) or len(self.sets) != self.set_starts[-1]:
             return "its splits do not match its inputs"
-        splits = np.diff(offsets(self.columns >= 0)[self.starts])
-        nodes = np.arange(self.starts[-1]) - np.repeat(self.starts[:-1], self.sizes)
-        has_wrong_size = 2 * splits + 1 != self.sizes
-        links_backwards = (self.lefts >= 0) & (self.lefts <= nodes)
+        splits_by_tree = np.diff(offsets(self.columns >= 0)[self.starts])
+        positions_in_tree = np.arange(self.starts[-1]) - np.repeat(self.starts[:-1], self.sizes)
+        has_wrong_size = 2 * splits_by_tree + 1 != self.sizes
+        links_backwards = (self.lefts >= 0) & (self.lefts <= positions_in_tree)
         if has_wrong_size.any() or links_backwards.any():
             return "its nodes do not form trees"
         return None
@@ -288,7 +304,9 @@ def are_edges(edges: Array, counts: Array, levels: Array) -> bool:
     if len(counts) != len(levels) or counts.sum() != len(edges) or counts[levels > 0].any():
         return False
     inputs = np.repeat(np.arange(len(counts)), counts)
-    return bool(((edges[1:] > edges[:-1]) | (inputs[1:] > inputs[:-1])).all())
+    rises = edges[1:] > edges[:-1]
+    begins_next_input = inputs[1:] > inputs[:-1]
+    return bool((rises | begins_next_input).all())
 
 
 def _linked(forest: Forest, first_tree: int) -> LinkedTrees:
@@ -300,9 +318,10 @@ def _linked(forest: Forest, first_tree: int) -> LinkedTrees:
     is_split = columns >= 0
     levels = np.append(forest.levels, 0)[columns]  # the column -1 of a leaf takes the 0
     left_children = np.repeat(roots, sizes) + forest.lefts[nodes]
-    lefts = np.where(is_split, left_children, np.arange(len(columns)))
+    lefts = np.where(is_split, left_children, np.arange(len(columns)))  # a leaf links to itself
     missing_go_right = is_split & (forest.gaps_go_left[nodes] == 0)
-    links = np.column_stack([lefts, columns * is_split, missing_go_right, levels, forest.set_starts[nodes]])
+    read_columns = columns * is_split  # a leaf reads column 0, and ignores its value
+    links = np.column_stack([lefts, read_columns, missing_go_right, levels, forest.set_starts[nodes]])
     return LinkedTrees(
         links=links.astype(np.uint32),
         thresholds=np.where(is_split & (levels == 0), forest.thresholds[nodes], np.float32(np.nan)),
@@ -340,6 +359,8 @@ def _read(name: str, tensor: Any) -> Array:
     if name not in _INTEGER_RANGES:
         return values
     low, high = _INTEGER_RANGES[name]
-    if len(values) and not (low <= values.min() and values.max() <= high and (np.rint(values) == values).all()):
+    is_in_range = not len(values) or low <= values.min() <= values.max() <= high
+    is_whole = (np.rint(values) == values).all()
+    if not is_in_range or not is_whole:
         raise ValueError(f"the model is no forest: its tensor {name!r} needs whole numbers from {low} to {high}")
     return values.astype(np.int64)

@@ -7,6 +7,9 @@ round, as a *pair* of integers for each row.
 
 A regression also needs the *magnitude* of its errors, a power of two above them, and the mean label. The last three
 functions give these. A sum that might overflow travels as a high and a low part, its *limbs*.
+
+The round's *units* say which gradient and which curvature the integer 1 stands for. There is one *output*, with its own
+margins, for a number or two classes, and otherwise one for each class. The *kernels* are compiled loops.
 """
 
 from dataclasses import dataclass
@@ -45,22 +48,26 @@ def gradients_of(
     """
     kernels = compiled()
     threads = useful_threads(threads, margins.size)
-    factors = np.array([1 / units.gradient, 1 / units.curvature, 2.0**units.magnitude, to_loss])
+    to_gradient = 1 / units.gradient
+    to_curvature = 1 / units.curvature
+    largest_gradient = 2.0**units.magnitude
+    factors = np.array([to_gradient, to_curvature, largest_gradient, to_loss])  # in the order that the kernels read
+    is_multiclass = units.classes > 2
 
     def compute(rows: slice) -> tuple[int, int, int]:
-        if units.classes > 2:
+        if is_multiclass:
             return _softmax(margins[:, rows], labels[rows], weights, factors, units.row_bits, out[:, rows])
         arguments = (margins[0, rows], labels[rows], factors, units.row_bits, out[0, rows].reshape(-1))
-        if units.classes:
-            return tuple(kernels.logistic(*arguments, weights))
-        return tuple(kernels.squared_error(*arguments))
+        if units.is_regression:
+            return tuple(kernels.squared_error(*arguments))
+        return tuple(kernels.logistic(*arguments, weights))
 
     pieces = threads
-    if units.classes > 2:
+    if is_multiclass:
         pieces = max(threads, margins.size // _PIECE)
     by_piece = map_in_threads(compute, even_slices(len(labels), pieces), threads)
     excess, high, low = map(sum, zip(*by_piece, strict=True))
-    return Gradients(units, out, excess, (high, low))
+    return Gradients(units, pairs=out, excess=excess, loss=(high, low))
 
 
 def _softmax(
@@ -70,20 +77,23 @@ def _softmax(
     kernels = compiled()
     classes = labels.astype(np.intp)
     row_weights = weights[classes]
-    highest = margins.max(axis=0)
+    highest = margins.max(axis=0)  # it is subtracted, so that no exponential overflows
     powers = np.empty(margins.shape)
     totals = np.zeros(len(labels))
     for class_margins, class_powers in zip(margins, powers, strict=True):
         kernels.add_powers(class_margins, highest, class_powers, totals)
     for output, class_powers in enumerate(powers):
         kernels.softmax(class_powers, totals, labels, row_weights, output, factors, row_bits, out[output].reshape(-1))
+    # A row's loss is log(total) plus the distance of its true class's margin from the highest.
     shortfalls = highest - margins[classes, np.arange(len(labels))]
-    return tuple(kernels.softmax_loss(totals, shortfalls, row_weights, factors[3]))
+    *_, to_loss = factors
+    return tuple(kernels.softmax_loss(totals, shortfalls, row_weights, to_loss))
 
 
 def count_magnitudes(errors: Array) -> Array:
     """Count each error under the first of `MAGNITUDES` that is above it: 5 under 2⁴, and 20 under 2⁸."""
-    exponents = np.where(errors == 0, MAGNITUDES[0], np.frexp(errors)[1])
+    _, exponents = np.frexp(errors)
+    exponents = np.where(errors == 0, MAGNITUDES[0], exponents)
     positions = -((MAGNITUDES[0] - exponents) // MAGNITUDES.step)  # a division that rounds up
     return np.bincount(np.clip(positions, 0, len(MAGNITUDES) - 1), minlength=len(MAGNITUDES))
 
@@ -92,7 +102,9 @@ def sum_labels(labels: Array, magnitude: int) -> Array:
     """Return the two limbs of the sum of the labels, in multiples of ``2 ** (magnitude - 62)``."""
     limit = 2.0**magnitude
     whole = np.rint(np.ldexp(np.clip(labels, -limit, limit), 2 * _LIMB_BITS - magnitude)).astype(np.int64)
-    return np.array([(whole >> _LIMB_BITS).sum(), (whole & ((1 << _LIMB_BITS) - 1)).sum()])
+    high = (whole >> _LIMB_BITS).sum()
+    low = (whole & ((1 << _LIMB_BITS) - 1)).sum()
+    return np.array([high, low])
 
 
 def mean_label(limbs: Array, magnitude: int, rows: int) -> float:

@@ -7,6 +7,10 @@ gives the node's best split. There is one tree for each *output*. Its root is no
 Only the smaller child is asked for. If a root with 1,000 rows splits into 100 and 900, the sites sum the 100, and the
 other histogram is the root's less that one. The *units* of the integers are those that fitted the last round. If the
 sites report that they are too small, the round begins again with larger ones.
+
+The *forest* is the model so far. It has one output, or one for each of more than two classes. The units follow from the
+number of rows and the *magnitude*: no gradient exceeds 2 to that power. The *excess* counts the rows whose gradient
+does.
 """
 
 import math
@@ -24,7 +28,7 @@ from fedjob_workloads._trees.boosting.bins import bins_of_forest
 from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Forest
 from fedjob_workloads._trees.boosting.questions import MAX_ASKED, MAX_VALUES, Histograms, NodeId
 from fedjob_workloads._trees.boosting.splits import BestSplit, NodeSums, Splitter
-from fedjob_workloads._trees.boosting.start import find_magnitude, row_bits_for, started
+from fedjob_workloads._trees.boosting.start import find_magnitude, prepare_first_round, row_bits_for
 from fedjob_workloads._trees.boosting.units import Units, weights_magnitude
 from fedjob_workloads._trees.parameters import TreeParameters
 
@@ -57,13 +61,13 @@ def next_round(forest: Forest, preparation: Preparation, parameters: TreeParamet
             raise AlgorithmError(
                 f"the earlier trees have {bins} bins, the job {parameters.bins}; raise model.parameters.bins"
             )
-        last_root = forest.starts[-2]
+        last_root = forest.starts[-2]  # the last entry is the end of all trees
         rows = int(forest.rows[last_root])
     else:
-        forest, rows = yield from started(forest, preparation, parameters)
+        forest, rows = yield from prepare_first_round(forest, preparation, parameters)
     classes = len(preparation.classes)
     magnitude = weights_magnitude(preparation) if classes else int(forest.magnitude[0])
-    for _ in range(2):
+    for _ in range(2):  # the second attempt has freshly measured units, and fails only if rows change meanwhile
         units = Units(classes, row_bits_for(rows), magnitude)
         try:
             return (yield from _Growth(forest, units, parameters).grown())
@@ -86,6 +90,7 @@ class _Growth:
         self._splitter = Splitter(self._bins, units, parameters)
         self._sums: dict[NodeId, NodeSums] = {}
         self._best_splits: dict[NodeId, BestSplit] = {}
+        # An answer has two integers for each cell of each node, and two more for the rows and the excess.
         self._nodes_per_query = min((MAX_VALUES - 2) // (2 * self._bins.cells), MAX_ASKED)
         if not self._nodes_per_query or self._most_queries() > MAX_QUERIES - RESERVED_QUERIES:
             size = f"{forest.outputs} trees of depth {parameters.depth} with {self._bins.cells:,} bins in all columns"
@@ -94,7 +99,7 @@ class _Growth:
 
     def grown(self) -> Generator[Query, Array, Forest]:
         """Yield the queries, and return the forest with the new trees."""
-        roots = [_PendingNode((output, 1), None) for output in range(self._forest.outputs)]
+        roots = [_PendingNode((output, 1), parent_histogram=None) for output in range(self._forest.outputs)]
         yield from self._descend(roots)
         nodes = [self._node_fields(node_id) for node_id in sorted(self._sums)]  # tree by tree, breadth first
         tensors: dict[str, Any] = dict(zip(NODE_FIELDS, np.array(nodes).T, strict=True))
@@ -115,10 +120,16 @@ class _Growth:
         cover = self._splitter.cover(sums)
         rows = self._rows(node_id)
         best = self._best_splits.get(node_id)
-        if best is None:  # a leaf
-            return -1, 0.0, False, value, 0.0, rows, cover
-        split = best.split
-        return split.column, self._bins.threshold(split), split.missing_go_left, value, best.gain, rows, cover
+        column = -1  # these four are the entries of a leaf
+        threshold = 0.0
+        missing_go_left = False
+        gain = 0.0
+        if best is not None:
+            column = best.split.column
+            threshold = self._bins.threshold(best.split)
+            missing_go_left = best.split.missing_go_left
+            gain = best.gain
+        return column, threshold, missing_go_left, value, gain, rows, cover
 
     def _descend(self, pending: list[_PendingNode]) -> Generator[Query, Array, None]:
         """Grow the subtrees of some nodes and of their siblings."""
@@ -130,12 +141,13 @@ class _Growth:
                 next_level += self._split(node_id, histogram)
                 if parent_histogram is not None:
                     output, node = node_id
-                    sibling = (output, node ^ 1)
+                    sibling = (output, node ^ 1)  # 2n and 2n + 1 differ in the last bit
                     next_level += self._split(sibling, np.subtract(parent_histogram, histogram, out=parent_histogram))
             yield from self._descend(next_level)
 
     def _ask(self, nodes: list[NodeId]) -> Generator[Query, Array, Array]:
         """Return the pooled histograms of some nodes, as ``(nodes, cells, 2)``."""
+        # Halving a node's number gives its parent: 11 has the ancestors 5, 2 and 1.
         ancestors = {(output, node >> up) for output, node in nodes for up in range(1, node.bit_length())}
         total = yield Histograms(
             units=self._units,
@@ -160,8 +172,10 @@ class _Growth:
     def _record_sums(self, node_id: NodeId, sums: NodeSums, all_rows: int) -> None:
         """Keep the sums of a root. Those of any other node must be what its parent's split has predicted."""
         expected = self._sums.setdefault(node_id, sums)
-        is_root = node_id[1] == 1
-        if sums != expected or (is_root and self._rows(node_id) != all_rows):
+        _, node = node_id
+        is_root = node == 1
+        has_wrong_total = is_root and self._rows(node_id) != all_rows
+        if sums != expected or has_wrong_total:
             raise AlgorithmError(CHANGED)
 
     def _split(self, node_id: NodeId, histogram: Array) -> list[_PendingNode]:
@@ -179,10 +193,12 @@ class _Growth:
         self._sums[right] = best.right
         if not self._may_split(left) and not self._may_split(right):
             return []
-        return [_PendingNode(min(left, right, key=self._rows), histogram)]
+        smaller_child = min(left, right, key=self._rows)
+        return [_PendingNode(smaller_child, parent_histogram=histogram)]
 
     def _may_split(self, node_id: NodeId) -> bool:
-        level = node_id[1].bit_length()
+        _, node = node_id
+        level = node.bit_length()  # 1 for the root
         return level <= self._parameters.depth and self._rows(node_id) >= 2 * self._parameters.min_leaf_rows
 
     def _rows(self, node_id: NodeId) -> int:

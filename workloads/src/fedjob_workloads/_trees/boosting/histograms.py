@@ -18,13 +18,16 @@ from fedjob_workloads._trees.boosting.running import compiled, even_slices, map_
 
 
 class Histogrammer:
-    """Keeps the bins of ``by_column``, ``(columns, rows)``, row by row, since a node reads all bins of few rows."""
+    """Sums histograms from the bin of each value, which ``by_column`` gives as ``(columns, rows)``.
+
+    It stores them row by row instead, since a node reads all columns of only some rows.
+    """
 
     def __init__(self, bins: Bins, by_column: Array) -> None:
         stride = compiled().STRIDE
         columns, rows = by_column.shape
-        padding = -columns % 4
-        shifts = offsets(np.maximum(bins.sizes - stride, 0))
+        padding = -columns % 4  # the unused columns that complete the last four
+        shifts = offsets(np.maximum(bins.sizes - stride, 0))  # running totals, from 0
         column_shifts = shifts[:-1]
         total_shift = shifts[-1]
 
@@ -60,13 +63,13 @@ class Histogrammer:
                 if not len(rows_in_share):
                     continue
                 histogram = out[node]
-                if begin > 0:
+                if begin > 0:  # another thread writes to out[node]
                     histogram = np.empty_like(histogram)
                     remainders.append((node, histogram))
                 kernels.add_rows(self._slots, pairs, rows_in_share, table, self._cells, histogram)
             return remainders
 
-        out[[size == 0 for size in sizes]] = 0
+        out[[size == 0 for size in sizes]] = 0  # no thread writes the histogram of a node without rows
         for remainders in map_in_threads(add, even_slices(total, threads), threads):
             for node, histogram in remainders:
                 out[node] += histogram

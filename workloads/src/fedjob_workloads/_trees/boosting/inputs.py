@@ -17,7 +17,10 @@ from fedjob_workloads._trees.boosting.bins import LOWEST, Bins
 from fedjob_workloads._trees.boosting.running import compiled, map_in_threads, useful_threads
 
 _HEAP: Final = np.concatenate([[0], *(np.arange((1 << level) - 1, 255, 2 << level) for level in range(7, -1, -1))])
-"""The order of 255 edges in which the middle one is at 1, and those that halve its halves are at 2n and 2n + 1."""
+"""The positions of 255 sorted edges as a binary search tree: 127, then 63 and 191, then 31, 95, 159 and 223, and so on.
+
+Entry 0 is unused, so that the search goes from entry n to 2n or 2n + 1.
+"""
 
 
 def column_of(table: Rows, feature: Feature) -> Array:
@@ -36,9 +39,11 @@ def labels_of(table: Rows, preparation: Preparation) -> Array:
     """Return the numbers, or the positions of the classes, as float64."""
     labels = np.array(table.outcome, dtype=np.float64)
     classes = len(preparation.classes)
-    if np.isnan(labels).any() or (classes and not np.isin(labels, range(classes)).all()):
+    has_unknown_class = classes > 0 and not np.isin(labels, range(classes)).all()
+    if np.isnan(labels).any() or has_unknown_class:
         raise AlgorithmError("a training row has no label, or one that the survey lacks; start a new job")
-    if (np.abs(labels) > -LOWEST).any():
+    largest_float32 = -LOWEST
+    if (np.abs(labels) > largest_float32).any():
         raise _too_large("the label")
     return labels
 
@@ -52,10 +57,11 @@ def bins_of(table: Rows, preparation: Preparation, bins: Bins, threads: int) -> 
     def fill(column: int) -> None:
         values = column_of(table, features[column])
         missing_bin = int(bins.sizes[column]) - 1
-        if bins.levels[column]:
-            out[column] = np.fmin(values, missing_bin)
+        is_category = bins.levels[column] > 0
+        if is_category:
+            out[column] = np.fmin(values, missing_bin)  # fmin replaces NaN, and every level is lower
         else:
-            edges = np.full(255, np.inf, np.float32)
+            edges = np.full(255, np.inf, np.float32)  # no value reaches the unused edges
             edges[: missing_bin - 1] = bins.edges_of(column)
             kernels.find_bins(values, edges[_HEAP], missing_bin, out[column])
 

@@ -36,9 +36,22 @@ ROUNDER: Final = 1.5 * 2.0**52
 LIMB_BITS: Final = 25
 LIMB_MASK: Final = (1 << LIMB_BITS) - 1
 LOSS_STEPS: Final = 4.0**LIMB_BITS
+"""The integer that stands for a row's scaled loss of 1, the most that it can have."""
 LN2: Final = 0.6931471805599453
 EXP_TERMS: Final = tuple(1 / math.factorial(power) for power in range(10, -1, -1))
 LOG_TERMS: Final = tuple(2 / power for power in range(17, 0, -2))
+"""The series of log x = 2 (r + r³/3 + r⁵/5 + …) with r = (x - 1) / (x + 1), from the highest power."""
+
+# The two integers of a pair or a cell.
+GRADIENT: Final = 0
+PACKED: Final = 1
+
+# The entries of a node in the ``links`` of `walk`.
+LEFT_CHILD: Final = 0
+COLUMN: Final = 1
+MISSING_STEP: Final = 2
+LEVELS: Final = 3
+FIRST_WORD: Final = 4
 
 njit: Any = numba.njit
 intrinsic: Any = extending.intrinsic
@@ -79,7 +92,8 @@ def _prefetch(_: Any, array: Any, index: Any) -> Any:  # noqa: ARG001 - as above
         data = context.make_array(signature.args[0])(context, builder, values[0]).data
         kind = ir.FunctionType(ir.VoidType(), [address, flag, flag, flag])
         place = builder.bitcast(builder.gep(data, [values[1]]), address)
-        builder.call(builder.module.declare_intrinsic("llvm.prefetch", [address], kind), [place, *map(flag, (0, 3, 1))])
+        options = map(flag, (0, 3, 1))  # for reading; keep it in all caches; data and not code
+        builder.call(builder.module.declare_intrinsic("llvm.prefetch", [address], kind), [place, *options])
 
     return types.void(array, types.int64), generate
 
@@ -89,9 +103,10 @@ def _polynomial(_: Any, value: Any, terms: Any) -> Any:  # noqa: ARG001 - as abo
     """Apply Horner's rule to a tuple, without the loop that would keep the caller's from using vectors."""
 
     def generate(_: Any, builder: Any, __: Any, values: Any) -> Any:
-        total = builder.extract_value(values[1], 0)
+        x, coefficients = values
+        total = builder.extract_value(coefficients, 0)
         for index in range(1, len(terms)):
-            total = builder.fadd(builder.fmul(total, values[0]), builder.extract_value(values[1], index))
+            total = builder.fadd(builder.fmul(total, x), builder.extract_value(coefficients, index))
         return total
 
     return types.float64(types.float64, terms), generate
@@ -108,6 +123,7 @@ def _same_bits(_: Any, value: Any) -> Any:
 def _exp(value: float) -> Any:
     """Return exp of a value up to 0, as a power of two times a Taylor series. The relative error is below 1e-12."""
     value = value if value > -700.0 else -700.0  # noqa: FURB136 - also replaces NaN
+    # With value = k log 2 + rest, the result is 2^k exp(rest). The float64 2^k has k + 1023 above 52 zero bits.
     shifted = value * (1 / LN2) + ROUNDER
     rest = value - (shifted - ROUNDER) * LN2
     return _polynomial(rest, EXP_TERMS) * _same_bits((_same_bits(shifted) + 1023) << 52)
@@ -117,7 +133,7 @@ def _exp(value: float) -> Any:
 def _log(value: float) -> Any:
     """Return log of a value from 1, from its exponent and a series for its fraction. The error is below 1e-9."""
     bits = _same_bits(value)
-    fraction = _same_bits(bits & ((1 << 52) - 1) | (1023 << 52))
+    fraction = _same_bits(bits & ((1 << 52) - 1) | (1023 << 52))  # with the exponent 0, it is from 1 to 2
     ratio = (fraction - 1.0) / (fraction + 1.0)
     return _polynomial(ratio * ratio, LOG_TERMS) * ratio + ((bits >> 52) - 1023) * LN2
 
@@ -141,7 +157,7 @@ def squared_error(margins: Array, labels: Array, factors: Array, row_bits: int, 
         error = margins[row] - labels[row]
         fits = abs(error) <= limit
         out[2 * row] = _whole((error if fits else 0.0) * to_gradient)
-        out[2 * row + 1] = (1 << row_bits) + 1
+        out[2 * row + 1] = (1 << row_bits) + 1  # the curvature 1, and the count 1
         loss = _whole(min((error * to_loss) * (error * to_loss), 1.0) * LOSS_STEPS)
         excess += not fits
         high += loss >> LIMB_BITS
@@ -162,11 +178,11 @@ def logistic(
     high = 0
     low = 0
     for row in range(len(labels)):
-        sign = 1.0 - 2.0 * labels[row]
+        sign = 1.0 - 2.0 * labels[row]  # 1 for the class 0, and -1 for the class 1
         wrong_log_odds = sign * margins[row]
         weight = weight_of_no if sign > 0.0 else weight_of_yes
         power = _exp(-abs(wrong_log_odds))
-        likelier = 1.0 / (1.0 + power)
+        likelier = 1.0 / (1.0 + power)  # the probability of the likelier class
         wrong_probability = likelier if wrong_log_odds > 0.0 else power * likelier
         out[2 * row] = _whole(sign * wrong_probability * weight * to_gradient)
         curvature = max(_whole(power * likelier * likelier * weight * to_curvature), 1)
@@ -238,17 +254,17 @@ def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, places: Arra
         _prefetch(pairs, 2 * later)
         row = rows[u64(index)]
         column = 0
-        gradient = pairs[row, 0]
-        packed = pairs[row, 1]
+        gradient = pairs[row, GRADIENT]
+        packed = pairs[row, PACKED]
         while column < width:
             _add_four(table, column * STRIDE, slots, row * width + column, gradient, packed)
             column += 4
     for cell in range(len(places)):
         place = u64(places[cell])
-        out[cell, 0] = table[place, 0]
-        out[cell, 1] = table[place, 1]
-        table[place, 0] = 0
-        table[place, 1] = 0
+        out[cell, GRADIENT] = table[place, GRADIENT]
+        out[cell, PACKED] = table[place, PACKED]
+        table[place, GRADIENT] = 0
+        table[place, PACKED] = 0
 
 
 @kernel
@@ -272,6 +288,7 @@ def divide(rows: Array, bins: Array, goes_left: Array, scratch: Array) -> int:
 @kernel
 def add_leaves(rows: Array, bins: Array, goes_left: Array, left: float, right: float, margins: Array) -> None:
     """Add the value of its side to the margin of each of some rows."""
+    # The bits of right ^ mask are those of left. So multiplying the mask by 1 or 0 chooses the side.
     mask = _same_bits(left) ^ _same_bits(right)
     for index in range(len(rows)):
         row = rows[index]
@@ -300,9 +317,10 @@ def best_split(
     for column in range(len(starts) - 1):
         first = starts[column]
         missing = starts[column + 1] - 1
-        for missing_go_left in range(2 if cells[missing, 1] else 1):
-            left = missing_go_left * cells[missing, 0]
-            left_packed = missing_go_left * cells[missing, 1]
+        # Missing values are tried on the left only if the node has some. `left` and `right` are sums of gradients.
+        for missing_go_left in range(2 if cells[missing, PACKED] else 1):
+            left = missing_go_left * cells[missing, GRADIENT]
+            left_packed = missing_go_left * cells[missing, PACKED]
             for cell in range(first, missing):
                 right = float(gradient - left)
                 right_packed = packed - left_packed
@@ -313,8 +331,8 @@ def best_split(
                     score = float(left) * float(left) / (left_curvature + l2) + right * right / (right_curvature + l2)
                     if score > best[0]:
                         best = (score, column, cell - first, missing_go_left, left, left_packed)
-                left += cells[u64(cell), 0]
-                left_packed += cells[u64(cell), 1]
+                left += cells[u64(cell), GRADIENT]
+                left_packed += cells[u64(cell), PACKED]
     return best
 
 
@@ -345,15 +363,15 @@ def walk(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
             for _ in range(depths[tree]):
                 for row in range(size):
                     node = nodes[row]
-                    value = x[begin + row, links[node, 1]]
+                    value = x[begin + row, links[node, COLUMN]]
                     step = np.int64(value >= thresholds[node])
                     if math.isnan(value):
-                        step = np.int64(links[node, 2])
-                    elif links[node, 3] and 0 <= value < links[node, 3]:
+                        step = np.int64(links[node, MISSING_STEP])
+                    elif links[node, LEVELS] and 0 <= value < links[node, LEVELS]:
                         level = np.int64(value)
-                        word = sets[links[node, 4] + (level >> 5)]
+                        word = sets[links[node, FIRST_WORD] + (level >> 5)]  # a word has the bits of 32 levels
                         step = word >> (level & 31) & 1
-                    nodes[row] = links[node, 0] + step
+                    nodes[row] = links[node, LEFT_CHILD] + step
             output = u64(tree % out.shape[1])
             for row in range(size):
                 out[begin + row, output] += values[nodes[row]]

@@ -6,10 +6,14 @@ has the span (0, 2), and node 3 has (2, 5).
 
 Each query brings the splits above its nodes, which `Partition.follow` applies. In the next round, the same spans serve
 to add the finished trees' leaves to the rows' *margins*, their scores so far.
+
+A model has one output, or one for each of more than two classes. Values are known here only by their *bins*. A split's
+*cut* is the first bin that goes right, so its threshold has to be an *edge* between two bins.
 """
 
 from collections.abc import Iterable, Mapping
 from itertools import groupby
+from typing import Final
 
 import numpy as np
 
@@ -18,6 +22,9 @@ from fedjob_workloads._trees.boosting.bins import Bins, Split
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.boosting.questions import NodeId
 from fedjob_workloads._trees.boosting.running import compiled, map_in_threads, useful_threads
+
+_CHEAPER: Final = 8
+"""A pass over one column is so cheap that it takes this many times the usual rows to pay for a thread."""
 
 
 class Partition:
@@ -41,7 +48,8 @@ class Partition:
 
     def follow(self, splits: Mapping[NodeId, Split], threads: int) -> None:
         """Divide the rows by splits whose parents are among them."""
-        if any(self._splits.get(node_id, split) != split for node_id, split in splits.items()):
+        are_of_other_trees = any(self._splits.get(node_id, split) != split for node_id, split in splits.items())
+        if are_of_other_trees:
             self.reset()
         divide = compiled().divide
 
@@ -59,7 +67,7 @@ class Partition:
         new_splits = sorted(splits.keys() - self._splits.keys(), key=_level)
         for _, level in groupby(new_splits, _level):
             node_ids = list(level)
-            level_threads = useful_threads(threads, self._count(node_ids) // 8)
+            level_threads = useful_threads(threads, self._count(node_ids) // _CHEAPER)
             map_in_threads(apply, node_ids, min(len(node_ids), level_threads))
 
     def add_last_round(self, forest: Forest, margins: Array, threads: int) -> bool:
@@ -72,7 +80,7 @@ class Partition:
         if last_round is None:
             return False
         splits, leaves = last_round
-        # A split into two leaves need not move its rows.
+        # A split into two leaves need not move its rows. A node's sibling is node ^ 1, and its parent node // 2.
         last_splits = {(output, node // 2) for output, node in leaves if node > 1 and (output, node ^ 1) in leaves}
         self.follow({node_id: split for node_id, split in splits.items() if node_id not in last_splits}, threads)
         add_leaves = compiled().add_leaves
@@ -82,13 +90,13 @@ class Partition:
             if split := splits.get(node_id):
                 leaf_values = (leaves[output, 2 * node], leaves[output, 2 * node + 1])
             else:  # for a leaf, any split will do, with the same value on both sides
-                split = Split(0, 0, missing_go_left=False)
+                split = Split(column=0, cut=0, missing_go_left=False)
                 leaf_values = (leaves[node_id], leaves[node_id])
             column = self._by_column[split.column]
             add_leaves(self.rows_of(node_id), column, self.bins.goes_left(split), *leaf_values, margins[output])
 
         other_leaves = [(output, node) for output, node in leaves if (output, node // 2) not in last_splits]
-        map_in_threads(add, [*last_splits, *other_leaves], useful_threads(threads, margins.size // 8))
+        map_in_threads(add, [*last_splits, *other_leaves], useful_threads(threads, margins.size // _CHEAPER))
         self.reset()
         return True
 
@@ -96,18 +104,19 @@ class Partition:
         """Return the splits and the leaves' values of the last trees; ``None`` if a threshold is no edge of a bin."""
         splits = {}
         leaves = {}
-        first = forest.starts[-forest.outputs - 1]
+        first = forest.starts[-forest.outputs - 1]  # the root of the last round's first tree
         arrays = (
             forest.columns,
             forest.thresholds,
             forest.gaps_go_left,
             forest.values,
-            forest.set_starts,
+            forest.set_starts,  # where each node's set of categories begins, and where it ends
             forest.set_starts[1:],
         )
         stored = zip(*(array[first:].tolist() for array in arrays), strict=False)
         for output in range(forest.outputs):
-            numbers = [1]  # grows in the order in which nodes are stored
+            # Nodes are stored breadth first. Each split appends its children, so the loop ends with this tree.
+            numbers = [1]
             for node, (column, threshold, missing_go_left, value, begin, end) in zip(numbers, stored, strict=False):
                 if column < 0:
                     leaves[output, node] = value
@@ -124,7 +133,8 @@ class Partition:
     def rows_of(self, node_id: NodeId) -> Array:
         """Return the rows of a node."""
         begin, end = self._spans[node_id]
-        return self._rows[node_id[0], begin:end]
+        output, _ = node_id
+        return self._rows[output, begin:end]
 
     def _count(self, node_ids: Iterable[NodeId]) -> int:
         spans = (self._spans[node_id] for node_id in node_ids)
@@ -132,4 +142,5 @@ class Partition:
 
 
 def _level(node_id: NodeId) -> int:
-    return node_id[1].bit_length()
+    _, node = node_id
+    return node.bit_length()

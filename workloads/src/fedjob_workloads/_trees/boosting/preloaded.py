@@ -7,4 +7,7 @@ import numpy as np
 
 from fedjob_workloads._trees.boosting.running import compiled
 
-compiled().divide(*(np.empty(0, kind) for kind in (np.uint32, np.uint8, np.uint8, np.uint32)))
+# The types are those of a real call, since Numba compiles a kernel for each combination of them.
+_NO_ROWS = np.empty(0, np.uint32)
+_NO_BINS = np.empty(0, np.uint8)
+compiled().divide(_NO_ROWS, _NO_BINS, _NO_BINS, _NO_ROWS)

@@ -6,6 +6,9 @@ computes only with what `read` returns.
 
 Before the first tree, `Classes`, or `Magnitudes` and `Labels`, give the *base margin*, which is every row's first
 score. `Ranges` give the *edges* that divide numbers into bins. After that, `Histograms` grow each level of each tree.
+
+The *forest* is the model so far, with one tree per round for each *output*: one, or one for each of more than two
+classes. Sums are integers, and their *units* say which gradient the integer 1 stands for.
 """
 
 import math
@@ -47,6 +50,7 @@ class _Reader:
         self.arrays = query.arrays
         self.forest = forest
         self.parameters = parameters
+        self.is_first_round = not forest.rounds
 
     def numbers(self, name: str, shape: tuple[int, ...]) -> Array:
         """Return an array; -1 in its shape stands for any size."""
@@ -61,11 +65,12 @@ class _Reader:
     def integers(self, name: str, shape: tuple[int, ...], low: Any, high: Any) -> Array:
         """Return an array of whole numbers. The limits are inclusive, and may differ along its last axis."""
         values = self.numbers(name, shape)
-        require(((low <= values) & (values <= high) & (np.rint(values) == values)).all(), f"{name} is out of range")
+        is_valid = (low <= values) & (values <= high) & (np.rint(values) == values)
+        require(is_valid.all(), f"{name} is out of range")
         return values.astype(np.int64)
 
     def integer(self, name: str, low: int, high: int) -> int:
-        value = np.asarray(self.arrays.get(name, ())).tolist()
+        value = np.asarray(self.arrays.get(name, ())).tolist()  # a float only if the array has no axis
         require(isinstance(value, float) and value.is_integer() and low <= value <= high, f"{name} is out of range")
         return int(value)
 
@@ -73,7 +78,10 @@ class _Reader:
         return self.integer("magnitude", MAGNITUDES[0], MAGNITUDES[-1])
 
     def base_margin(self) -> Array:
-        return self.forest.base_margin if self.forest.rounds else self.numbers("base_margin", (self.forest.outputs,))
+        """Return the forest's base margin. In round 1 it has none yet, so the query brings it."""
+        if self.is_first_round:
+            return self.numbers("base_margin", (self.forest.outputs,))
+        return self.forest.base_margin
 
 
 @dataclass(frozen=True)
@@ -95,8 +103,9 @@ class Classes:
     @classmethod
     def read(cls, reader: _Reader) -> Self:
         """Read the question from a query, and refuse it unless the job's trees can need it."""
-        require(reader.forest.classes[0] and not reader.forest.rounds, "classes are counted before their first tree")
-        return cls(int(reader.forest.classes[0]))
+        classes = reader.forest.class_count
+        require(classes > 0 and reader.is_first_round, "classes are counted before their first tree")
+        return cls(classes)
 
 
 @dataclass(frozen=True)
@@ -118,13 +127,13 @@ class Magnitudes:
     @classmethod
     def read(cls, reader: _Reader) -> Self:
         """Read the question from a query, and refuse it unless the job's trees can need it."""
-        require(not reader.forest.classes[0], "the label is no number")
+        require(reader.forest.predicts_number, "the label is no number")
         return cls(reader.base_margin())
 
 
 @dataclass(frozen=True)
 class Labels:
-    """Asks for the sum of the labels, as a multiple of ``2 ** (magnitude - 62)`` in two limbs of 31 bits."""
+    """Asks for the sum of the labels, as a multiple of ``2 ** (magnitude - 62)`` in a high and a low part."""
 
     about: ClassVar = "the sum of the labels of the training rows"
     magnitude: int
@@ -141,7 +150,7 @@ class Labels:
     @classmethod
     def read(cls, reader: _Reader) -> Self:
         """Read the question from a query, and refuse it unless the job's trees can need it."""
-        require(not reader.forest.classes[0] and not reader.forest.rounds, "numbers are added before their first tree")
+        require(reader.forest.predicts_number and reader.is_first_round, "numbers are added before their first tree")
         return cls(reader.magnitude())
 
 
@@ -151,6 +160,7 @@ class Ranges:
 
     about: ClassVar = "the number of training rows in intervals of each column of numbers, for the edges of its bins"
     shift: int
+    """The position of the four bits that follow the prefixes, and that tell the parts apart."""
     columns: Array
     prefixes: Array
 
@@ -168,12 +178,14 @@ class Ranges:
         """Read the question from a query, and refuse it unless the job's trees can need it."""
         levels = reader.forest.levels
         shift = reader.integer("shift", 0, SHIFTS[0])
-        columns = reader.integers("columns", (-1,), 0, len(levels) - 1)
-        require(not reader.forest.rounds, "the bins already have their edges")
+        columns = reader.integers("columns", shape=(-1,), low=0, high=len(levels) - 1)
+        require(reader.is_first_round, "the bins already have their edges")
         require(shift in SHIFTS and not levels[columns].any(), "its intervals are not those of numbers")
         require((np.diff(columns) >= 0).all(), "its columns are not in order")
         require(np.bincount(columns).max(initial=0) <= most_ranges(reader.parameters), "it has too many intervals")
-        return cls(shift, columns, reader.integers("prefixes", columns.shape, 0, (1 << (SHIFTS[0] - shift)) - 1))
+        prefix_bits = SHIFTS[0] - shift
+        prefixes = reader.integers("prefixes", columns.shape, low=0, high=(1 << prefix_bits) - 1)
+        return cls(shift, columns, prefixes)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -218,15 +230,17 @@ class Histograms:
         """Read the question from a query, and refuse it unless the job's trees can need it."""
         forest = reader.forest
         bins = _read_bins(reader)
-        last = (forest.outputs - 1, (1 << reader.parameters.depth) - 1)  # the nodes below are leaves
+        last_node = (1 << reader.parameters.depth) - 1  # deeper nodes are leaves, which need no histogram
+        last = (forest.outputs - 1, last_node)
         splits = _read_splits(reader, bins, last)
-        nodes = [(output, node) for output, node in reader.integers("nodes", (-1, 2), (0, 1), last).tolist()]
+        node_ids = reader.integers("nodes", shape=(-1, 2), low=(0, 1), high=last)
+        nodes = [(output, node) for output, node in node_ids.tolist()]
         require(len(nodes) <= MAX_ASKED and len({*nodes}) == len(nodes), "it has too many nodes")
         require(all(_is_attached(node_id, splits) for node_id in nodes), "a node has no parent")
-        units = Units(int(forest.classes[0]), reader.integer("row_bits", 1, MAX_ROW_BITS), reader.magnitude())
+        units = Units(forest.class_count, reader.integer("row_bits", 1, MAX_ROW_BITS), reader.magnitude())
         base_margin = reader.base_margin()
         return cls(
-            units=units, bins=bins, base_margin=base_margin, is_first=not forest.rounds, splits=splits, nodes=nodes
+            units=units, bins=bins, base_margin=base_margin, is_first=reader.is_first_round, splits=splits, nodes=nodes
         )
 
 
@@ -237,7 +251,8 @@ _KINDS: Final[tuple[type[Question], ...]] = (Classes, Magnitudes, Labels, Ranges
 def read(query: Query, forest: Forest, parameters: TreeParameters) -> Question:
     """Return what a query asks; raise `AlgorithmError` unless the job's trees could need it."""
     reader = _Reader(query, forest, parameters)
-    question = _KINDS[reader.integer("kind", 0, len(_KINDS) - 1)].read(reader)
+    kind = _KINDS[reader.integer("kind", low=0, high=len(_KINDS) - 1)]
+    question = kind.read(reader)
     require(question.shape == query.shape and 0 < math.prod(question.shape) <= MAX_VALUES, "it has the wrong shape")
     require(question.about == query.about, "its description is not ours")  # which the audit log quotes
     return question
@@ -257,7 +272,7 @@ def _query(question: Question, arrays: Mapping[str, Any]) -> Query:
 def _read_bins(reader: _Reader) -> Bins:
     forest = reader.forest
     most_edges = reader.parameters.bins - 1
-    if forest.rounds:
+    if not reader.is_first_round:
         require(forest.edge_counts.max() <= most_edges, "the model has more bins than the job")
         return bins_of_forest(forest)
     counts = reader.integers("edge_counts", forest.levels.shape, 0, most_edges)
@@ -278,7 +293,7 @@ def _read_splits(reader: _Reader, bins: Bins, last: NodeId) -> dict[NodeId, Spli
     cuts = rows[:, 3]
     require((cuts <= bins.edge_counts[columns]).all(), "a split has no edge")
     lengths = words_for(bins.levels[columns])
-    words = reader.integers("sets", (int(lengths.sum()),), 0, (1 << WORD) - 1).tolist()
+    words = reader.integers("sets", shape=(int(lengths.sum()),), low=0, high=(1 << WORD) - 1).tolist()
 
     splits: dict[NodeId, Split] = {}
     begin = 0

@@ -44,5 +44,5 @@ def map_in_threads(work: Callable[[Item], Result], items: Iterable[Item], thread
     """Return the results in order. Unlike Numba's, the threads end with the call, so the process can still fork."""
     if threads == 1:
         return [work(item) for item in items]
-    with ThreadPoolExecutor(threads, "trees") as pool:
+    with ThreadPoolExecutor(threads, thread_name_prefix="trees") as pool:
         return list(pool.map(work, items))

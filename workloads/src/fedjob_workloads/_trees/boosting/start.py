@@ -1,7 +1,8 @@
 """Check the state from which boosted trees continue, and prepare an empty *forest*, their model, for its first tree.
 
-Aggregator and sites read each state with `preparation_of` and `forest_of`. In round 1, the aggregator runs `started`,
-which yields queries and receives the sites' totals. It finds the *edges* that divide numbers into bins, and:
+Aggregator and sites read each state with `forest_of` and `preparation_of`; the *preparation* lists the table's inputs
+and classes. In round 1, the aggregator runs `prepare_first_round`, which yields queries and receives the sites' totals.
+It finds the *edges* that divide numbers into bins, and:
 
 - the *base margin*, every row's score before any tree. It is the mean label, or for 25 % events, log(1/3) = -1.1;
 - the *magnitude*, a power of two above every gradient, which sets the unit of the integer sums.
@@ -30,10 +31,11 @@ def preparation_of(state: State) -> Preparation:
     if preparation is None or not preparation.inputs:
         raise AlgorithmError("trees need a table with a label and another column; set spec.data.name to table")
     classes = len(preparation.classes)
-    weights = preparation.class_weights
+    weights = preparation.class_weights or ()
     if classes == 1:
         raise AlgorithmError("the label has only one class, so trees have nothing to learn; choose another label")
-    if weights and (len(weights) != classes or not all(1e-30 <= weight <= 1e30 for weight in weights)):
+    are_weights_valid = len(weights) == classes and all(1e-30 <= weight <= 1e30 for weight in weights)
+    if weights and not are_weights_valid:
         raise AlgorithmError("trees need a weight from 1e-30 to 1e30 for each class; correct classWeights")
     return preparation
 
@@ -69,10 +71,11 @@ def find_magnitude(base_margin: Array) -> Generator[Query, Array, tuple[int, int
     counts = yield Magnitudes(base_margin).query()
     rows = int(counts.sum())
     _check_rows(rows)
-    return MAGNITUDES[np.flatnonzero(counts)[-1]], rows
+    highest_with_rows = np.flatnonzero(counts)[-1]
+    return MAGNITUDES[highest_with_rows], rows
 
 
-def started(
+def prepare_first_round(
     forest: Forest, preparation: Preparation, parameters: TreeParameters
 ) -> Generator[Query, Array, tuple[Forest, int]]:
     """Return an empty forest with its base margin, magnitude and edges, and the number of rows."""
@@ -83,7 +86,8 @@ def started(
         base_margin = _log_shares(counts, preparation)
         magnitude = weights_magnitude(preparation)
     else:
-        label_magnitude, rows = yield from find_magnitude(np.zeros(1))
+        # With a prediction of 0, the errors are as large as the labels, which gives the unit for their sum.
+        label_magnitude, rows = yield from find_magnitude(base_margin=np.zeros(1))
         label_sum = yield Labels(label_magnitude).query()
         base_margin = np.array([mean_label(label_sum, label_magnitude, rows)])
         magnitude, _ = yield from find_magnitude(base_margin)
@@ -103,7 +107,7 @@ def _log_shares(counts: Array, preparation: Preparation) -> Array:
     weights = (np.maximum(counts, 0.5) * (preparation.class_weights or 1.0)).tolist()
     total = math.fsum(weights)
     margins = [math.log(weight / total) for weight in weights]
-    if len(margins) == 2:
+    if len(margins) == 2:  # two classes have a single margin, the log odds of the second
         margins = [margins[1] - margins[0]]
     # In float32, as XGBoost has them; that also drops the last bits, in which libraries differ.
     return np.array(margins, np.float32).astype(np.float64)

@@ -16,7 +16,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._trees.boosting.arrays import Array
 
 MAX_ROW_BITS: Final = 26
-"""The most bits for the number of rows, which leave a row's curvature 11."""
+"""The most bits for the number of rows, so that 11 bits are left for each row's curvature."""
 MAGNITUDES: Final = range(-900, 200, 4)
 """The powers of two by which errors are counted. The last is far above all labels, which are within float32."""
 _LIMB: Final = 2.0**25
@@ -39,17 +39,25 @@ class Units:
     """No gradient is larger than two to this power."""
 
     @property
+    def is_regression(self) -> bool:
+        """True if the trees predict a number."""
+        return not self.classes
+
+    @property
     def gradient(self) -> float:
         """The value of 1 in a sum of gradients."""
-        return math.ldexp(1.0, self.magnitude - min(62 - self.row_bits, _MOST_BITS))
+        bits_per_row = min(62 - self.row_bits, _MOST_BITS)
+        return math.ldexp(1.0, self.magnitude - bits_per_row)
 
     @property
     def curvature(self) -> float:
-        """The value of 1 in a sum of curvatures. That of a number is 1 for every row."""
-        if not self.classes:
+        """The value of 1 in a sum of curvatures. In a regression, each row's curvature is exactly 1."""
+        if self.is_regression:
             return 1.0
+        # A curvature is at most 2⁻² of the largest gradient for two classes, and 2⁻¹ of it for more.
         largest = self.magnitude - (2 if self.classes == 2 else 1)
-        return math.ldexp(1.0, largest - min(63 - 2 * self.row_bits, _MOST_BITS))
+        bits_per_row = min(63 - 2 * self.row_bits, _MOST_BITS)  # the count and the summing each take `row_bits`
+        return math.ldexp(1.0, largest - bits_per_row)
 
     def rows(self, packed: int) -> int:
         """Return the rows of a cell."""
@@ -67,7 +75,10 @@ def loss_factor(classes: int, magnitude: int) -> float:
 
 
 def total_loss(classes: int, magnitude: int, limbs: Array) -> float:
-    """Return the log loss or the squared error, from the sums of the two limbs of the rows' shares."""
-    share = float(limbs[0] + limbs[1] / _LIMB) / _LIMB
+    """Return the log loss or the squared error, from the sums of the two limbs of the rows' scaled losses."""
+    high, low = limbs
+    scaled_loss = float(high + low / _LIMB) / _LIMB
     factor = loss_factor(classes, magnitude)
-    return share / factor if classes else share / factor / factor
+    if classes:
+        return scaled_loss / factor
+    return scaled_loss / factor / factor  # a regression scales each error before it squares it

@@ -42,13 +42,14 @@ def add_leaves(trees: LinkedTrees, x: Array, out: Array, threads: int) -> None:
     if len(x) < MANY_ROWS and leaves < MANY_LEAVES:
         outputs = out.shape[1]
         for tree, values in enumerate(trees.values[_leaves(trees, x)]):
-            out[:, tree % outputs] += values
+            out[:, tree % outputs] += values  # each round has one tree for each output, in their order
         return
     kernels = compiled()
     threads = useful_threads(threads, leaves)
 
     def walk(rows: slice) -> None:
-        kernels.walk(x[rows], *trees, out[rows], np.empty(kernels.BLOCK, np.uint32))
+        scratch = np.empty(kernels.BLOCK, np.uint32)
+        kernels.walk(x[rows], *trees, out[rows], scratch)
 
     map_in_threads(walk, even_slices(len(x), threads), threads)
 
@@ -61,7 +62,7 @@ def _leaves(trees: LinkedTrees, x: Array) -> Array:
         lefts, columns, missing_go_right, levels, first_words = trees.links.T[:, nodes]
         values = x[rows, columns]
         steps = np.where(np.isnan(values), missing_go_right, values >= trees.thresholds[nodes])
-        is_level = (values >= 0) & (values < levels)
+        is_level = (values >= 0) & (values < levels)  # never for a number, which has 0 levels
         word, bit = np.divmod(values[is_level].astype(np.int64), WORD)
         steps[is_level] = trees.sets[first_words[is_level] + word] >> bit & 1
         nodes = lefts + steps

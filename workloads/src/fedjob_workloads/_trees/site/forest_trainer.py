@@ -3,6 +3,9 @@
 A row's *margin* is the sum of its leaves' values and the base margin: the predicted value, or the log odds of a class.
 Margins have the shape (rows, outputs), with one output for values or two classes, and otherwise one for each class.
 Those of the held-out rows are cached, so the evaluation of a round walks only its new trees.
+
+A *host* is one process with many clients, which creates a trainer anew for each call. The *preparation* lists the
+table's inputs and classes.
 """
 
 from collections.abc import Hashable, Mapping
@@ -63,10 +66,11 @@ class ForestTrainer:
         self._preparation = context.preparation
         self._threads = context.threads
         self._min_cell = 1
+        """The fewest patients on which a reported rate may rest."""
         if context.role is Role.TRAINER and context.disclosure:
             self._min_cell = context.disclosure.min_cell
-        self._cache = context.once("forest", _Cache)
-        self._client = (context.index, repr(context.data))
+        self._cache = context.once("forest", _Cache)  # one for all trainers of this process
+        self._client_key = (context.index, repr(context.data))
 
     def _fedjob_continued(self, saved: Params) -> Params:
         """Return the forest that a job starts from; raise `ArchitectureError` if the tensors are no forest."""
@@ -75,7 +79,7 @@ class ForestTrainer:
     @property
     def num_test_examples(self) -> int | None:
         """Number of held-out rows, once they were evaluated."""
-        scored = self._cache.clients.get(self._client)
+        scored = self._cache.clients.get(self._client_key)
         return None if scored is None else len(scored.examples)
 
     def init(self, seed: int) -> Params:  # noqa: ARG002 - nothing is random
@@ -88,14 +92,14 @@ class ForestTrainer:
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:  # noqa: ARG002 - nothing to configure
         """Return the loss over the held-out rows, with the metrics of classes or values."""
-        scored = self._cache.clients.get(self._client)
+        scored = self._cache.clients.get(self._client_key)
         if scored is None or scored.preparation != self._preparation:
             scored = _Scored(self._preparation, self.dataset.test)
-            self._cache.clients[self._client] = scored
+            self._cache.clients[self._client_key] = scored
         examples = scored.examples
         if not len(examples):
             raise DataError("evaluation: there are no held-out examples")
-        forest = self._shared(params)
+        forest = self._shared_forest(params)
         cached_rounds = 0
         if scored.forest is not None and forest.extends(scored.forest):
             cached_rounds = scored.forest.rounds
@@ -109,7 +113,7 @@ class ForestTrainer:
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return probabilities with a column for each class, or values."""
-        forest = self._shared(params)
+        forest = self._shared_forest(params)
         return forest.predictions(forest.margins(inputs, threads=self._threads))
 
     def _class_metrics(self, forest: Forest, margins: Array, y: Array, patients: Array | None) -> Metrics:
@@ -119,7 +123,8 @@ class ForestTrainer:
             log_odds_of_error = np.where(y == 1, -margins[:, 0], margins[:, 0])
             losses = np.logaddexp(0, log_odds_of_error)
         else:
-            losses = np.logaddexp.reduce(margins, axis=1) - margins[np.arange(len(y)), y]
+            true_class_margins = margins[np.arange(len(y)), y]
+            losses = np.logaddexp.reduce(margins, axis=1) - true_class_margins
         probabilities = forest.predictions(margins)
         loss = float(losses.sum())
         correct = int((probabilities.argmax(axis=1) == y).sum())
@@ -131,7 +136,8 @@ class ForestTrainer:
     def _value_metrics(self, forest: Forest, margins: Array, y: Array) -> Metrics:
         """Return the mean squared error, its root, and the share of the variance that is explained."""
         loss = float(np.square(margins[:, 0] - y).sum())
-        centred = y - forest.base_margin[0]  # the same centre at every site
+        # Subtracting the mean training label keeps the squares small. All sites have the same, so their sums add up.
+        centred = y - forest.base_margin[0]
         total_squares = float(np.square(centred - centred.mean()).sum())
         moments = {"y": float(centred.sum()), "yy": float(np.square(centred).sum())}
         self.evaluation_sums = {"rows": len(y), "loss": loss, **moments}
@@ -140,7 +146,7 @@ class ForestTrainer:
             metrics["r2"] = 1 - loss / total_squares
         return metrics
 
-    def _shared(self, params: Params) -> Forest:
+    def _shared_forest(self, params: Params) -> Forest:
         """Return the forest of some tensors, as one object for all clients of a host."""
         forest = self._read(params)
         latest = self._cache.forest

@@ -3,6 +3,10 @@
 If the job does not state the kind of its label, each site guesses it from its own rows. The survey before round 1 may
 overrule that: a site with only the scores 1 to 3 takes them for classes, while all sites together have too many
 scores. `TreeSource` then reads the file again.
+
+``kinds`` names the columns that have to be read as numbers, and those as categories. A table's ``label_guess`` tells
+who chose the kind of its label: the site, the survey, or ``None`` if the job states it. An *own client* is one that the
+job starts itself, and the *offer* is what another site's policy allows.
 """
 
 from dataclasses import replace
@@ -36,9 +40,10 @@ class TreeTable(SiteTable):
     ) -> None:
         super().__init__(config, model, kinds, shared)
         label = self.design.label
-        if _stated_outcome(self.settings, label, Wanted()) is None:
-            is_settled = _stated_outcome(self.settings, label, kinds or Wanted()) is not None
-            self.label_guess = "Survey" if is_settled else "Site"
+        is_stated_by_job = _stated_outcome(self.settings, label, Wanted()) is not None
+        if not is_stated_by_job:
+            is_chosen_by_survey = _stated_outcome(self.settings, label, kinds or Wanted()) is not None
+            self.label_guess = "Survey" if is_chosen_by_survey else "Site"
 
     @property
     @override
@@ -67,7 +72,7 @@ class TreeSource(TableSource):
     def count_without_summary(self) -> int | None:
         if self.offer or not self.is_own_client:
             return None
-        # A host creates a trainer for each call, and a summary takes longer than a tree.
+        # A process with many clients asks this at each call, and summarising the table takes longer than a tree.
         return len(self.training_rows().numbers)
 
     @override
@@ -78,7 +83,8 @@ class TreeSource(TableSource):
 
     @override
     def summarise(self, question: Question) -> SiteSummary:
-        # Which values are rare depends on how the rows are spread, and the trees must not.
+        # An own client names even its rare values. Which ones are rare depends on how the rows are spread over the
+        # clients, and the trees must be the same for any spread.
         return summarise(self.site, question, self.limits, names_all=self.is_own_client)
 
     @override
@@ -93,7 +99,8 @@ class _OpenLabelReader(TableReader):
     @override
     def _choose_outcome(self, table: Table, label: Column) -> tuple[Table, Column]:
         self.outcome = _stated_outcome(self.settings, label.key, self.kinds) or _guessed_outcome(label)
-        if self.outcome is Outcome.CLASSES and label.is_worded:  # a single letter need not mean yes or no
+        # Letters such as N and Y were read as 0 and 1. As classes they may mean something else, so read them as text.
+        if self.outcome is Outcome.CLASSES and label.is_worded:
             table = replace(self._read_columns(label.key), notes=table.notes)
             label = table.columns[label.key]
         return table, label
@@ -121,7 +128,7 @@ def _guessed_outcome(label: Column) -> Outcome:
     if label.kind is Kind.CATEGORY:
         return Outcome.CLASSES
     numbers = label.values[~gaps(label)]
-    for sample in (numbers[: 10 * MAX_CODES], numbers):  # the first rows mostly decide it
+    for sample in (numbers[: 10 * MAX_CODES], numbers):  # the first rows often spare sorting them all
         if not are_classes(np.unique(sample).tolist()):
             return Outcome.VALUES
     return Outcome.CLASSES

@@ -3,6 +3,8 @@
 The forest knows columns and categories by keys, in its own order. XGBoost takes the columns in the order and spelling
 of the file, and knows a category by its *code*: its position among the sorted values. If the forest has the levels
 ``("south", "north")`` and the file says South and North, their codes are ``(1, 0)``.
+
+A *key* is a name in normalised spelling. The checkpoint's *preparation* lists the forest's inputs with their levels.
 """
 
 import re
@@ -61,7 +63,7 @@ def features_of(preparation: Preparation, columns: Sequence[FileColumn]) -> dict
         values = _pandas_values(levels.get(key, ()), column.spellings)
         code_of = {value: code for code, value in enumerate(sorted(values))}
         codes = tuple(code_of[value] for value in values)
-        features[key] = XgboostFeature(column, name, position, tuple(code_of) or None, codes)
+        features[key] = XgboostFeature(column, name, position, categories=tuple(code_of) or None, codes=codes)
     return features
 
 
@@ -73,9 +75,10 @@ def categories_by_name(features: Sequence[XgboostFeature]) -> dict[str, tuple[An
 def _pandas_values(levels: Sequence[str], spellings: Mapping[str, str]) -> list[Any]:
     """Return the categories as pandas reads them from a file. Where spellings collide, the keys stand in."""
     names = [spellings.get(level, level) for level in levels]
-    uses = Counter(names)  # a site may read t as true, and another as a letter
+    # Two levels can share a spelling: one site may have read "t" as true, and another as a letter.
+    uses = Counter(names)
     names = [name if uses[name] == 1 else level for name, level in zip(names, levels, strict=True)]
-    if len(set(names)) < len(names):
+    if len(set(names)) < len(names):  # such a key is in turn another level's spelling
         names = list(levels)
     if all(_WHOLE_NUMBER.fullmatch(name) for name in names):
         return [int(name) for name in names]

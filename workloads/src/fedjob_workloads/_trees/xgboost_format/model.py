@@ -2,6 +2,9 @@
 
 The format is that of version 3.1, which added the names of categories; older versions ignore those. A *margin* is a
 prediction before the logistic or softmax function: a base value plus one leaf of each tree.
+
+A forest has one *output*, or one for each of more than two classes, and each round adds a tree to every output. It has
+no classes if it predicts a number. Its columns and classes are named by *keys*, their normalised spellings.
 """
 
 import json
@@ -54,7 +57,8 @@ def as_xgboost(
     base_score, shifts = _base_score(forest, class_count)
     trees = []
     for number, tree in enumerate(forest.trees()):
-        shift = shifts[number] if number < forest.outputs else 0.0
+        is_of_first_round = number < forest.outputs
+        shift = shifts[number] if is_of_first_round else 0.0
         trees.append({"id": number, **tree_document(tree, inputs, len(features), shift)})
     model: dict[str, Any] = {
         "gbtree_model_param": {"num_parallel_tree": "1", "num_trees": str(len(trees))},

@@ -50,6 +50,7 @@ def tree_document(tree: Tree, inputs: Sequence[XgboostFeature], feature_count: i
         "right_children": [_NO_CHILD if left == _NO_CHILD else left + 1 for left in order.left_children],
         "loss_changes": as_float32(tree.gain[sources].clip(None, _LARGEST)),
         "parents": order.parents,
+        # XGBoost keeps a leaf's value in the place of the threshold.
         "split_conditions": as_float32(np.where(is_leaf, values, tree.threshold[sources])),
         "split_indices": [inputs[column].position if column >= 0 else 0 for column in tree.column[sources].tolist()],
         "split_type": [int(node in order.right_codes) for node in range(len(sources))],
@@ -80,7 +81,8 @@ def _renumbered(tree: Tree, inputs: Sequence[XgboostFeature]) -> _NodeOrder:
             unused_code = len(codes)  # XGBoost needs at least one on the right
             order.right_codes[node] = sorted(right_codes) or [unused_code]
         order.missing_goes_left.append(int(missing_goes_left))
-        if children[0] < 0:
+        is_leaf = tree.left[source] < 0
+        if is_leaf:
             order.left_children.append(_NO_CHILD)
         else:
             order.left_children.append(len(order.sources))
@@ -90,7 +92,11 @@ def _renumbered(tree: Tree, inputs: Sequence[XgboostFeature]) -> _NodeOrder:
 
 
 def _covers(tree: Tree) -> Any:
-    """Return each node's sum of Hessians. SHAP divides by them, and takes each for the sum of its children's."""
+    """Return each node's *cover*, the sum of its rows' Hessians.
+
+    XGBoost's SHAP values divide by covers, and assume that a node's is the sum of its children's. So none may be 0,
+    and those of splits are added up again from the leaves.
+    """
     covers = np.maximum(tree.cover.astype(np.float64), 1e-16)
     splits = np.flatnonzero(tree.left >= 0).tolist()
     for node in reversed(splits):  # children follow their parents

@@ -28,7 +28,8 @@ def usage_notes(features: Sequence[XgboostFeature], classes: Sequence[str], unus
         yield f"if your table has words in {shortened(yes_or_no, 10)}, write 1 for yes and 0 for no"
     if categories := categories_by_name(features):
         yield from _category_notes(categories)
-    if any(name != str(code) for code, name in enumerate(classes)):
+    are_classes_their_codes = all(name == str(code) for code, name in enumerate(classes))  # "0", "1", …
+    if not are_classes_their_codes:
         yield f"classes, with codes from 0: {shortened(classes, 20)}"
 
 
@@ -39,6 +40,7 @@ def _category_notes(categories: Mapping[str, Sequence[Any]]) -> Iterator[str]:
         "pass these as categories of pandas, with enable_categorical=True; "
         'json.loads(booster.attr("categories")) lists them all'
     )
+    # The category OTHER stands for all values that were too rare to be named.
     with_rare_values = [name for name, values in categories.items() if OTHER in values]
     if with_rare_values:
         yield f"write {OTHER} for any other value of {shortened(with_rare_values, 10)}"
