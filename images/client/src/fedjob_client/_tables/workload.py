@@ -2,6 +2,9 @@
 
 A workload is a kind of job with a folder in the package of workloads. Its ``trainer.py`` has an object ``TRAINER``,
 of a subclass of `TrainerPart`. The methods of the base class serve custom trainers and the engine's own models.
+
+The *survey* compares the sites' columns before round 1. It gives the *preparation*, the encoding of rows that all sites
+share. A *member* is a client that a site runs under its own policy.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -64,7 +67,7 @@ class TrainerPart:
 
     def check_checkpoint(self, preparation: Preparation) -> None:
         """Raise `ArchitectureError` if a checkpoint encodes rows in a way that the checks of `open_table` miss."""
-        if preparation.is_raw:
+        if preparation.is_raw:  # its inputs are neither standardised nor filled in
             raise ArchitectureError(
                 "the checkpoint has trees, but the job has another model; use the model.name of the checkpoint"
             )
@@ -116,8 +119,10 @@ def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) ->
         parameters: type = STRATEGIES[name]  # a built-in algorithm inherits from its parameters
         if isinstance(algorithm, parameters):
             algorithm_name = name
-    # Naming a model's algorithm must not give another trainer the checks that were written for that model.
-    if algorithm_name in WORKLOAD_OF_ALGORITHM and algorithm_name not in MODEL_OF_ALGORITHM:
+    # If an algorithm belongs to one model, the job's model chooses the part. Otherwise a job could name that algorithm
+    # for another trainer, and get only the checks that were written for that model.
+    belongs_to_model = algorithm_name in MODEL_OF_ALGORITHM
+    if algorithm_name in WORKLOAD_OF_ALGORITHM and not belongs_to_model:
         return part_of_job("trainer", TrainerPart, None, algorithm_name)
     return trainer_part_of_model(None if config.trainer else config.model.name)
 
