@@ -4,8 +4,8 @@ A strict site calls this before it accepts a study. There are three shapes:
 
 - A term is *dominated* if a few patients have nearly all its spread: the sum of ``age^200`` is the oldest patient's.
 - It has a *pole* if it peaks or fails at a value that the job chooses, as ``1 / (weight - 83.4)`` does.
-- It *rises and falls* if it changes direction along a column, as ``(weight - 83.4)^2`` does. That is harmless alone, but a
-  threshold or a steep function of it picks a value amid the others.
+- It *rises and falls* if it changes direction along a column, as ``(weight - 83.4)^2`` does. That is harmless alone,
+  but a threshold or a steep function of it picks a value amid the others.
 
 Expressions are trees of `Node`. A group needs ``sample.min_cell`` patients.
 """
