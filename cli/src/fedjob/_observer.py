@@ -1,4 +1,8 @@
-"""Reports of the library while it works. The command line prints them; by default they go to logging and warnings."""
+"""Pass the library's progress messages and warnings to the current *observer*, so that the library never prints.
+
+The default observer serves the Python API, with ``logging`` and ``warnings``. The command line installs a subclass that
+prints. The observer also decides how a message spells an option.
+"""
 
 import logging
 import warnings
@@ -49,12 +53,13 @@ class Observer:
         return f"fedjob.open({str(folder)!r}).resume()"
 
     def option(self, flag: str, value: str = "", /) -> str:
-        """Return an option of the command line as the user writes it."""
+        """Return an option as the user writes it. In Python, ``--run-config`` is ``run_config=``."""
         return f"{flag.removeprefix('--').replace('-', '_')}={value}"
 
 
 _current: Final = ContextVar("observer", default=Observer())  # noqa: B039 - it has no state
 observer: Final = _current.get
+"""Return the current observer."""
 
 
 @contextmanager

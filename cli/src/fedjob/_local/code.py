@@ -12,7 +12,7 @@ from fedjob._errors import file_errors
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 
 CODE_FOLDER_ANNOTATION: Final = "fedjob.dev/code-folder"
-"""On a local run: `Code.folder`."""
+"""The annotation in which a job on this machine records `Code.folder`."""
 MODULES_FOLDER: Final = "fedjob-code"
 """Subfolder of a run with `Code.modules`."""
 
@@ -22,7 +22,7 @@ class Code:
     """The user's code."""
 
     folder: Path
-    """Start of imports; absolute."""
+    """The absolute folder from which the user's modules are imported."""
     modules: Mapping[str, str] = field(default_factory=dict)
     """Source of the modules that were made from notebook cells, by file name."""
     goes_to_sites: bool = False
@@ -31,8 +31,8 @@ class Code:
     @classmethod
     def of_run(cls, run: RunFolder, folder: Path | None = None) -> Self:
         """Return the code that a run was started with; ``folder`` replaces the recorded one."""
-        notes = run.load().metadata.annotations
-        recorded = notes.get(CODE_FOLDER_ANNOTATION) or notes.get(MANIFEST_FOLDER_ANNOTATION, ".")
+        annotations = run.load().metadata.annotations
+        recorded = annotations.get(CODE_FOLDER_ANNOTATION) or annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")
         with file_errors(run.path):
             modules = {file.name: file.read_text(encoding="utf-8") for file in run.path.glob(f"{MODULES_FOLDER}/*.py")}
         return cls((folder or Path(recorded)).resolve(), modules)
@@ -47,6 +47,6 @@ class Code:
 
     @contextmanager
     def import_path(self) -> Iterator[str]:
-        """Yield the import path of all the code."""
+        """Write the modules to a temporary folder, and yield the import path of all the code."""
         with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
             yield self.write(Path(scratch))

@@ -28,9 +28,14 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
     Returns:
         The folder.
     """
-    values = {"--dir": folder, "--from": base, "--quiet": is_quiet or None}
-    options = [f"{option}={value}" for option, value in values.items() if value is not None]
-    done = subprocess.run(  # noqa: S603 - our own program
+    options = []
+    if folder is not None:
+        options.append(f"--dir={folder}")
+    if base is not None:
+        options.append(f"--from={base}")
+    if is_quiet:
+        options.append("--quiet=True")
+    process = subprocess.run(  # noqa: S603 - our own program
         module_command("fedjob_client._datasets.published", name, *options),
         stdout=subprocess.PIPE,
         stderr=None if observer().has_terminal else subprocess.DEVNULL,
@@ -38,14 +43,16 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
         encoding="utf-8",
         check=False,
     )
-    if done.returncode:
-        raise DataError(done.stdout or f"the download of {name} ended with exit code {done.returncode}")
-    return Path(done.stdout)
+    # Its standard output is either the error message or the folder.
+    if process.returncode:
+        raise DataError(process.stdout or f"the download of {name} ended with exit code {process.returncode}")
+    return Path(process.stdout)
 
 
 def fetch_missing(job: FederatedJob) -> None:
     """Download the data that the job reads, so that its clients find them."""
     sources = (job.spec.data, job.spec.evaluation.data, *(group.data for group in job.spec.client_groups))
-    for name in sorted({source.name for source in sources if source and source.name and source.path is None}):
+    names_without_path = {source.name for source in sources if source and source.name and source.path is None}
+    for name in sorted(names_without_path):
         if name in PUBLISHED:
             fetch_data(name, is_quiet=True)

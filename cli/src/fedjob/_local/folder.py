@@ -2,6 +2,9 @@
 
 ``job.json`` has the resource with its status, ``aggregator/`` the models and the round log, and ``logs/`` the output of
 the processes. The process that runs the job holds ``lock``; any other command may read the folder meanwhile.
+
+The folder of ``fedjob server`` has one run for each of its jobs, called a *session*. The *page* is the live web page
+that the running process serves.
 """
 
 import math
@@ -36,7 +39,7 @@ from fedjob_protocol.aggregator_api import (
 RUNS = Path("runs")
 """Parent of all runs without ``--dir``, below the current folder."""
 SESSIONS = f"session-*/{JOB_FILE}"
-"""Jobs in the folder of a server."""
+"""The pattern of the sessions' job files in the folder of a server."""
 MANIFEST_FOLDER_ANNOTATION = "fedjob.dev/manifest-folder"
 """Folder of the manifest, which `fedjob predict` needs for relative data paths."""
 STOP_SECONDS = 30.0
@@ -45,7 +48,8 @@ POLL_SECONDS = 0.2
 LOCK_SECONDS = 0.2
 """Timeout of the lock; `fedjob list` holds it for a moment to see whether a job runs."""
 LOOK_SECONDS = 0.02
-_OWN = re.compile(r"job\.json(\.new)?|lock|logs|run|clients|fedjob-code|sent-code|aggregator(-\d+)?")
+"""Timeout of the lock when it is taken only to see whether a job runs."""
+_RUN_FILES = re.compile(r"job\.json(\.new)?|lock|logs|run|clients|fedjob-code|sent-code|aggregator(-\d+)?")
 """Names of the files and folders of a run."""
 Line = TypeVar("Line", bound=BaseModel)
 
@@ -67,7 +71,7 @@ class RunFolder:
         """The URL of the page while `fedjob run` runs the job."""
         self.continuation_file = path / "run" / "continue"
         """The command that continues the job, once it is interrupted or has failed."""
-        self._ends: dict[Path, tuple[int, int]] = {}
+        self._read_positions: dict[Path, tuple[int, int]] = {}
         """Lines and bytes of each log that were read, so that only new ones are read again."""
         self._has_known_format = False
 
@@ -97,7 +101,7 @@ class RunFolder:
             FedjobError: If it has another format, another process holds the lock, or the operating system refuses.
         """
         lock = FileLock(self.path / "lock")
-        with file_errors(self.path, exit_code=EXIT_USAGE), ExitStack() as failing:
+        with file_errors(self.path, exit_code=EXIT_USAGE), ExitStack() as on_error:
             self.check_format()
             if not (self.path / "lock").exists():  # taking the lock would create it
                 check()
@@ -107,13 +111,13 @@ class RunFolder:
             except Timeout:
                 message = f"is in use by another `fedjob run` or `server`; wait for it, or use {option('--dir')}"
                 raise UsageError(f"{self.path} {message} for another folder") from None
-            failing.callback(lock.release)
-            check()
+            on_error.callback(lock.release)
+            check()  # under the lock, no other process can change what it has checked
             for name in ("logs", "run", "aggregator"):
                 (self.path / name).mkdir(exist_ok=True)
             for stale in (self.path / "run").iterdir():
                 retry_while_busy(stale.unlink)
-            failing.pop_all()
+            on_error.pop_all()
         return lock
 
     def is_running(self) -> bool:
@@ -134,7 +138,7 @@ class RunFolder:
         """Yield the job now and after each change, while it runs and the monotonic clock is before ``deadline``."""
         version = None
         while True:
-            is_running = self.is_running()  # read first: the last change comes before the end
+            is_running = self.is_running()  # asked first: if the run has ended, the job below is its last version
             job = self.load()
             if job.metadata.resource_version != version:
                 version = job.metadata.resource_version
@@ -187,9 +191,11 @@ class RunFolder:
             FedjobError: As `check_deletable`, or if the operating system refuses.
         """
         self.check_deletable()
-        paths = [path for path in self.path.iterdir() if _OWN.fullmatch(path.name)]
-        if any(self.path.glob("flower/stage-[0-9]*")):
-            paths += [self.path / "flower", *(file.parent for file in self.path.glob(f"stage-[0-9]*/{JOB_FILE}"))]
+        paths = [path for path in self.path.iterdir() if _RUN_FILES.fullmatch(path.name)]
+        is_flower_run = any(self.path.glob("flower/stage-[0-9]*"))
+        if is_flower_run:  # a Flower app may run several jobs, called stages
+            paths.append(self.path / "flower")
+            paths += [file.parent for file in self.path.glob(f"stage-[0-9]*/{JOB_FILE}")]
         with file_errors(self.path):
             for path in paths:
                 if path.is_dir() and not path.is_symlink():
@@ -211,7 +217,8 @@ class RunFolder:
             return JobFile(self.job_file).load()
         except (FileNotFoundError, NotADirectoryError):
             message = f"has no run; use the folder of a run, or the name of a job with {option('--namespace')}"
-            if sessions := sorted(self.path.glob(SESSIONS), key=lambda file: len(file.parts[-2])):
+            # Sorting by length puts session-10 after session-9.
+            if sessions := sorted(self.path.glob(SESSIONS), key=lambda file: len(file.parent.name)):
                 message = f"is the folder of a server; use that of a session, such as {sessions[-1].parent}"
             raise UsageError(f"{self.path} {message}") from None
         except ValidationError as error:
@@ -242,25 +249,28 @@ class RunFolder:
     def _log(
         self, job: FederatedJob, name: str, kind: type[Line], skipped: int = 0, limit: int | None = None
     ) -> list[Line]:
+        """Read a log of the leading aggregator, with one record in each line, after its first ``skipped`` lines."""
         path = self.path / leader_folder(job) / name
-        number, end = self._ends.get(path, (0, 0))
-        if number != skipped:
-            number = 0
-            end = 0
+        lines_read, bytes_read = self._read_positions.get(path, (0, 0))
+        if lines_read != skipped:  # this call does not continue the last one
+            lines_read = 0
+            bytes_read = 0
         records: list[Line] = []
         try:
             with file_errors(path), suppress(FileNotFoundError), path.open("rb") as file:
-                file.seek(end)
+                file.seek(bytes_read)
                 for line in iter(file.readline, b""):
-                    if not line.endswith(b"\n") or len(records) == limit:
+                    is_complete = line.endswith(b"\n")  # the aggregator may be writing it
+                    if not is_complete or len(records) == limit:
                         break
-                    if number >= skipped:
+                    if lines_read >= skipped:
                         records.append(kind.model_validate_json(line))
-                    number = number + 1
-                    end = end + len(line)
+                    lines_read += 1
+                    bytes_read += len(line)
         except ValidationError as error:
-            raise ResultError(f"{path} is damaged: line {number + 1} is not a record; restore the file") from error
-        self._ends[path] = number, end
+            bad_line = lines_read + 1
+            raise ResultError(f"{path} is damaged: line {bad_line} is not a record; restore the file") from error
+        self._read_positions[path] = lines_read, bytes_read
         return records
 
     def events(self, _job: FederatedJob) -> list[dict[str, Any]]:
@@ -317,8 +327,11 @@ def choose(name: str, given: Path | None, *, resume: bool, parent: Path = RUNS) 
             raise UsageError(f"{given} {message}")
         return folder
     pattern = re.compile(rf"{re.escape(name)}(?:-([2-9]|[1-9][0-9]+))?")
-    runs = (file.parent.name for file in parent.glob(f"*/{JOB_FILE}"))
-    newest = max((int(match[1] or 1) for run in runs if (match := pattern.fullmatch(run))), default=0)
+    newest = 0
+    for file in parent.glob(f"*/{JOB_FILE}"):
+        if match := pattern.fullmatch(file.parent.name):
+            run_number = int(match[1] or 1)  # the first run has no suffix
+            newest = max(newest, run_number)
     if resume and not newest:
         message = f"there is no run of {name} in {parent}/ to resume; to start one, omit {flag}"
         raise UsageError(message)

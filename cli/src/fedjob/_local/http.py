@@ -53,12 +53,12 @@ async def request(
     form = aiohttp.FormData()
     for name, content in (files or {}).items():
         form.add_field("file", content, filename=name)
-    is_verified = not url.startswith((f"https://{HOST}:", "https://[::1]:"))
+    is_loopback = url.startswith((f"https://{HOST}:", "https://[::1]:"))
     try:
         async with (
             aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
             session.request(
-                method, url, headers=headers, json=body, data=form if files else None, ssl=is_verified
+                method, url, headers=headers, json=body, data=form if files else None, ssl=not is_loopback
             ) as response,
         ):
             received = bytearray()
@@ -78,7 +78,9 @@ def error_detail(raw: bytes, status: int) -> str:
         value = json.loads(raw)
     except ValueError:
         return f"status {status}: {raw[:200].decode(errors='replace')}"
-    message = value.get("detail") or value.get("message") if isinstance(value, dict) else None
+    message = None
+    if isinstance(value, dict):
+        message = value.get("detail") or value.get("message")
     return str(message or f"status {status}")[:500]
 
 
@@ -88,4 +90,4 @@ def call(url: str, program: str, **options: Any) -> bytes:
     try:
         return pool.submit(asyncio.run, request(url, program, **options)).result()
     finally:
-        pool.shutdown(wait=False)
+        pool.shutdown(wait=False)  # after Ctrl-C, do not wait for the answer

@@ -1,4 +1,4 @@
-"""Files that a user names: paths on this machine, or URLs of objects."""
+"""Parse and write the files that a user names: paths on this machine, or URLs of objects in a store such as S3."""
 
 import os
 import re
@@ -25,13 +25,14 @@ def location(path: str | os.PathLike[str]) -> Location:
         return local_path(path)
     if problem := url_problem(text):
         raise UsageError(problem)
-    if not parts[2] or text.endswith("/"):
+    _scheme, _bucket, key = parts
+    if not key or text.endswith("/"):
         raise UsageError(f"{text} is a folder; add the name of the file")
     return text
 
 
 def without_slash(path: str | os.PathLike[str]) -> str:
-    """Return the URL of a folder of objects as `location` takes it; a path stays as it is."""
+    """Remove the final slash of a folder's URL, which `location` would refuse; a path stays as it is."""
     text = os.fspath(path)
     return text.removesuffix("/") if url_parts(text) else text
 
@@ -40,12 +41,13 @@ def local_path(path: str | os.PathLike[str]) -> Path:
     """Return a path on this machine, with ``~`` expanded; raise `UsageError` for a URL."""
     text = os.fspath(path)
     if parts := url_parts(text):
-        raise UsageError(f"{parts[0]}:// cannot be used here; give a path on this machine")
+        scheme, _bucket, _key = parts
+        raise UsageError(f"{scheme}:// cannot be used here; give a path on this machine")
     if match := re.match(r"(s3a?|gc?s|az|abfss?|https?|s?ftp|file|hdfs):[/\\]", text):
         raise UsageError(
             f"{match[1]}:/ starts a URL that has lost a slash, as in a Path; give a URL as text, or a path"
         )
-    return Path(os.path.expanduser(text))  # noqa: PTH111 - that of Path raises for a name such as ~draft.csv
+    return Path(os.path.expanduser(text))  # noqa: PTH111 - Path.expanduser raises for a name such as ~draft.csv
 
 
 @contextmanager
@@ -76,16 +78,17 @@ def exists(target: Location) -> bool:
 def written(target: Location, *, if_exists: UsageError | None = None) -> Iterator[Path]:
     """Yield the file to write. For a URL it is temporary, and uploaded if the block succeeds.
 
-    An existing file or object is replaced, unless there is an error to raise ``if_exists``.
+    If the target exists, the error ``if_exists`` is raised. Without one, the target is replaced.
     """
+    is_existence_unknown = False
     try:
         if if_exists and exists(target):
             raise if_exists
-        is_unknown = False
     except StorageError as error:
         # S3 denies a missing key to a role that may not list. Then the store checks during the upload.
-        if not (is_unknown := error.reason == "AccessDenied"):
+        if error.reason != "AccessDenied":
             raise
+        is_existence_unknown = True
     if isinstance(target, Path):
         with file_errors(target):
             yield target
@@ -95,8 +98,11 @@ def written(target: Location, *, if_exists: UsageError | None = None) -> Iterato
         file_errors(Path(tempfile.gettempdir())),
         tempfile.TemporaryDirectory(prefix="fedjob-") as scratch,
     ):
-        yield (file := Path(scratch, "upload"))
-        if not (if_exists and is_unknown):
+        file = Path(scratch, "upload")
+        yield file
+        if if_exists and is_existence_unknown:
+            was_created = stored.create(file)
+            if not was_created:
+                raise if_exists
+        else:
             stored.upload(file)
-        elif not stored.create(file):
-            raise if_exists

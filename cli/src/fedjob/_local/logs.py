@@ -46,9 +46,10 @@ def logged_warnings(path: Path) -> list[str]:
     first_clients: dict[str, str] = {}
     for file in sorted([*path.glob("logs/client-*.log"), *path.glob("logs/evaluator*.log")]):
         for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
-            _, is_warning, warning = line.partition(" WARNING ")
-            if is_warning:
-                first_clients.setdefault(warning.partition(": ")[2], file.stem)
+            _, level, rest = line.partition(" WARNING ")
+            if level:
+                _logger, _, message = rest.partition(": ")
+                first_clients.setdefault(message, file.stem)
     return [f"{client}: {warning}" for warning, client in first_clients.items()]
 
 
@@ -63,7 +64,7 @@ class ProgramFilter:
     """Index of the pod that holds client `index`, if it is another one."""
 
     def within(self, job: FederatedJob) -> Self:
-        """Return the filter that finds a client in its host."""
+        """Return the filter with `host` filled in. A host has the index of its first client."""
         if self.index is not None and self.role in (None, PodRole.CLIENT):
             with suppress(LookupError):  # there is no such client
                 first = pod_clients(job, self.index)[0]
@@ -73,7 +74,9 @@ class ProgramFilter:
     def matches(self, role: str, index: int) -> bool:
         """Return whether a process or pod is one of the programs."""
         is_host = (role, index) == (PodRole.CLIENT, self.host)
-        return is_host or (self.role in (None, role) and self.index in (None, index))
+        has_role = self.role in (None, role)
+        has_index = self.index in (None, index)
+        return is_host or (has_role and has_index)
 
     def selector(self) -> str:
         """Return the label selector of their pods."""
@@ -92,13 +95,17 @@ def run_logs(folder: RunFolder, which: ProgramFilter, *, follow: bool, tail: int
         if is_over or not follow:
             break
         time.sleep(LOOK_SECONDS)
-    if not offsets and which.role:
+    has_found_log = bool(offsets)
+    if not has_found_log and which.role:
         index = "" if which.index is None else f" {which.index}"
         raise ResultError(f"{folder.path} has no log of {which.role}{index}; external clients keep their own logs")
 
 
 def _new_lines(path: Path, which: ProgramFilter, offsets: dict[Path, int], tail: int) -> Iterator[LogLine]:
-    """Yield the complete lines after the offset of each log, of a new log the last ones; update the offsets."""
+    """Yield the complete lines after the byte offset of each log, and advance the offsets.
+
+    A log that has no offset yet gives only its last ``tail`` lines, or all if ``tail`` is negative.
+    """
     for file in sorted(path.glob("logs/*.log")):
         role, _, index = file.stem.partition("-")
         if not which.matches(role, int(index or 0)):
@@ -106,8 +113,10 @@ def _new_lines(path: Path, which: ProgramFilter, offsets: dict[Path, int], tail:
         is_new = file not in offsets
         with file.open("rb") as log:
             log.seek(offsets.setdefault(file, 0))
-            complete, end, _ = log.read().rpartition(b"\n")
-        offsets[file] += len(complete + end)
-        lines = complete.decode(errors="replace").split("\n") if end else []
-        for line in lines[max(len(lines) - tail, 0) :] if is_new and tail >= 0 else lines:
+            complete, newline, _ = log.read().rpartition(b"\n")
+        offsets[file] += len(complete + newline)
+        lines = complete.decode(errors="replace").split("\n") if newline else []
+        if is_new and tail >= 0:
+            lines = lines[max(len(lines) - tail, 0) :]
+        for line in lines:
             yield LogLine(file.stem, line)

@@ -36,11 +36,17 @@ def this_machine(root: Path = Path("/")) -> Machine:
 
 
 def _gpu_bytes() -> tuple[int, ...]:
-    """Ask the driver in another process: after its start in this one, a user's forks could not use a GPU."""
+    """Return the memory of each GPU that has the type of the first one.
+
+    A child process asks the driver. If this process started the driver, a user's forks of it could not use a GPU.
+    """
     with suppress(OSError, ValueError, subprocess.SubprocessError):
         command = [sys.executable, "-P", "-m", gpu_driver.__name__]
-        found = json.loads(subprocess.run(command, capture_output=True, check=True, timeout=DRIVER_SECONDS).stdout)  # noqa: S603 - our own program
-        return tuple(found[ordinal][1] for ordinal in like_the_first([name for name, _ in found]))
+        process = subprocess.run(command, capture_output=True, check=True, timeout=DRIVER_SECONDS)  # noqa: S603 - our own program
+        gpus = json.loads(process.stdout)
+        names = [name for name, _ in gpus]
+        sizes = [size for _, size in gpus]
+        return tuple(sizes[ordinal] for ordinal in like_the_first(names))
     return ()
 
 
@@ -48,5 +54,5 @@ def _physical_bytes() -> int:
     if sys.platform == "win32":
         status = (ctypes.c_uint64 * 8)(64)  # MEMORYSTATUSEX, which starts with its own size
         ctypes.windll.kernel32.GlobalMemoryStatusEx(status)
-        return int(status[1])
+        return int(status[1])  # the field ullTotalPhys
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")

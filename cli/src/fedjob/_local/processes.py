@@ -27,12 +27,13 @@ HOST = "127.0.0.1"
 STOP_SECONDS = 3.0
 TASK_SECONDS = 600.0
 BASE_SECONDS = 6 * 3600.0
-"""Time limit of a task that may download a pretrained base."""
+"""Time limit of a task that may download a pretrained model, the *base* of fine-tuning."""
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
     """Return a command that runs a module, and ends if this process does."""
-    parent = [] if IS_UNIX else [str(os.getpid())]  # a virtual environment puts a launcher in between
+    # On Windows, the child's direct parent may be the launcher of a virtual environment, so it is told our id.
+    parent = [] if IS_UNIX else [str(os.getpid())]
     return [sys.executable, "-P", "-m", "fedjob_protocol._runtime.lifeline", *parent, module, *arguments]
 
 
@@ -59,7 +60,7 @@ def run_module(
     seconds = seconds or TASK_SECONDS
     try:
         with observer().waiting(task):
-            done = subprocess.run(  # noqa: S603 - our own program
+            process = subprocess.run(  # noqa: S603 - our own program
                 command,
                 cwd=folder,
                 input=text,
@@ -72,14 +73,15 @@ def run_module(
             )
     except subprocess.TimeoutExpired:
         raise ProgramError(f"{task} took longer than {seconds:g} s") from None
-    done.stderr = (done.stderr.strip().splitlines() or [f"{task} ended with exit code {done.returncode}"])[-1]
-    return done
+    error_lines = process.stderr.strip().splitlines()
+    process.stderr = error_lines[-1] if error_lines else f"{task} ended with exit code {process.returncode}"
+    return process
 
 
 class Program:
     """A client or aggregator that runs until `close`.
 
-    It starts at once, so that several start in parallel.
+    The constructor does not wait until it listens, so that several can start in parallel; `url` waits.
 
     Args:
         module: ``fedjob_client`` or ``fedjob_aggregator``.
@@ -108,7 +110,7 @@ class Program:
     def close(self) -> None:
         """Terminate it, and kill it after `STOP_SECONDS`."""
         with self.process:  # closes its streams
-            if not IS_UNIX and self.process.stdin:
+            if not IS_UNIX and self.process.stdin:  # on Windows, terminate() would kill it at once
                 with suppress(OSError, ValueError):  # it has ended
                     os.write(self.process.stdin.fileno(), STOP_REQUEST)
             else:
@@ -146,4 +148,5 @@ def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program
 def last_line(log: Path) -> str:
     """Return the last line of a program's log, which has the error."""
     text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
-    return (text.strip().splitlines() or ["its log is empty"])[-1]
+    lines = text.strip().splitlines()
+    return lines[-1] if lines else "its log is empty"

@@ -1,4 +1,7 @@
-"""Check that a run's folder has all that its job needs to continue, before anything in it is written."""
+"""Check that a run's folder has all that its job needs to continue, before anything in it is written.
+
+It has a subfolder with checkpoints for each aggregator, and the layers and state that clients keep between rounds.
+"""
 
 from contextlib import nullcontext
 from pathlib import Path
@@ -23,8 +26,9 @@ def check_resumable(path: Path, job: FederatedJob) -> None:
     """
     folders = [path / name for name in aggregator_folders(job)]
     with file_errors(path):
-        errors = [error for folder in folders if (error := _error(folder, job))]
-        if len(errors) < len(folders):  # standbys copy what they have lost
+        errors = [error for folder in folders if (error := _aggregator_error(folder, job))]
+        has_intact_aggregator = len(errors) < len(folders)
+        if has_intact_aggregator:  # the others copy the checkpoints that they lack from it
             errors = [error for error in errors if error.reason is not Reason.CHECKPOINT_LOST]
         problems = [f"{error.reason}: {error}" for error in errors]
         for file in sorted(path.glob("clients/*/client-*/*.safetensors")):
@@ -45,27 +49,31 @@ def _is_damaged(state: Path) -> bool:
         return xxh3_of(iter(lambda: stream.read(1 << 20), b"")) != expected
 
 
-def _error(folder: Path, job: FederatedJob) -> FolderError | None:
+def _aggregator_error(folder: Path, job: FederatedJob) -> FolderError | None:
     lock = folder / LOCK_FILE
     try:
         # The aggregator of a killed run may still be finishing a commit.
         with FileLock(lock, timeout=LOCK_SECONDS) if lock.exists() else nullcontext():
-            held = inspect_folder(folder, job.metadata.uid, is_replica=job.spec.aggregator.replicas > 1).committed
+            is_replica = job.spec.aggregator.replicas > 1
+            checkpoint = inspect_folder(folder, job.metadata.uid, is_replica=is_replica).committed
     except Timeout:
         return FolderError(Reason.FOLDER_IN_USE, f"{folder} is used by another aggregator; stop it")
     except FolderError as error:
         return error
-    if _continues(held, job):
+    if _fits_status(checkpoint, job):
         return None
-    found = "no model" if held is None else f"a model of round {held.round}"
+    found = "no model" if checkpoint is None else f"a model of round {checkpoint.round}"
     wanted = f"the job's model of round {job.status.rounds.committed}"
     return FolderError(Reason.CHECKPOINT_LOST, f"{folder} has {found}, not {wanted}; restore the folder")
 
 
-def _continues(held: CheckpointInfo | None, job: FederatedJob) -> bool:
+def _fits_status(checkpoint: CheckpointInfo | None, job: FederatedJob) -> bool:
     """Return whether a checkpoint is the one in the status, or that of the round in progress."""
-    known = job.status.model.digest if job.status.model else None
+    status_digest = job.status.model.digest if job.status.model else None
     current = job.status.current_round
-    if held is None:
-        return known is None
-    return held.digest == known or (current is not None and (held.round, held.parent) == (current.number, known))
+    if checkpoint is None:
+        return status_digest is None
+    if checkpoint.digest == status_digest:
+        return True
+    # The run may have ended after the aggregator's commit, but before the status recorded it.
+    return current is not None and checkpoint.round == current.number and checkpoint.parent == status_digest

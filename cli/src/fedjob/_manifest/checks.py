@@ -74,6 +74,7 @@ def _locations(job: FederatedJob) -> dict[str, str]:
     for field, source in data.items():
         if source is None or not source.parameters:
             continue
+        # Parameters may name the test data. Only their URLs are checked here.
         for key, value in source.parameters.items():
             if key in TEST_PATHS and isinstance(value, str) and is_object_url(value):
                 paths[f"{field}.parameters.{key}"] = value
@@ -86,9 +87,12 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
         if not is_object_url(path) and not (folder / path).exists():
             problems.append(Problem(field, url_problem(path) or f"there is no {folder / path}"))
     data = job.spec.data
-    if data and data.path is None and data.name in DATA_SETS_WITH_PATH and _reads_default_path(job, data.name):
-        problems.append(Problem("spec.data.path", f"missing; {data.name} needs the path of a file or folder"))
-    return [*problems, *drafting_of(job.spec).missing_here(job, folder)]
+    if data and data.name in DATA_SETS_WITH_PATH:
+        lacks_path = data.path is None and _reads_default_path(job, data.name)
+        if lacks_path:
+            problems.append(Problem("spec.data.path", f"missing; {data.name} needs the path of a file or folder"))
+    other_files = drafting_of(job.spec).missing_here(job, folder)  # such as a pretrained model
+    return [*problems, *other_files]
 
 
 def _reads_default_path(job: FederatedJob, data_set: str) -> bool:
@@ -97,7 +101,8 @@ def _reads_default_path(job: FederatedJob, data_set: str) -> bool:
     sources = [group.data for group in groups]
     if needs_evaluator(job):
         sources.append(job.spec.evaluation.data)
-    if not any(source is None or (source.name is None and source.path is None) for source in sources):
+    inherits_data = any(source is None or (source.name is None and source.path is None) for source in sources)
+    if not inherits_data:
         return False
     if data_set not in (IMAGES, TEXTS):
         return True
@@ -110,7 +115,8 @@ def flower_notes(job: FederatedJob) -> list[Problem]:
     """Return the settings that a Flower app ignores."""
     if job.spec.client_groups[0].trainer != FLOWER_TRAINER:
         return []
-    changed = sorted(job.spec.training.model_dump(exclude_defaults=True, by_alias=False).keys() - {"parameters"})
+    settings = job.spec.training.model_dump(exclude_defaults=True, by_alias=False)
+    changed = sorted(settings.keys() - {"parameters"})  # only the parameters reach the app
     message = "has no effect on a Flower app; change the app's own settings with --run-config"
     return [Problem(f"spec.training.{to_camel(name)}", message) for name in changed]
 

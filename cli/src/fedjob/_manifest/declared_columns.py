@@ -2,7 +2,7 @@
 
 In such a job no site tells its columns or their values, so ``privacy.columns`` has to *declare* them. A draft takes
 them from a rehearsal, which has surveyed the files of all sites. Sites match values by their *key*, which ignores
-differences of spelling.
+differences of spelling. A *level* is a value of a categorical column, and `BySite` has each site's summary of a column.
 """
 
 from collections.abc import Sequence
@@ -34,21 +34,23 @@ def declare_inputs(document: dict[str, Any], rehearsal: Rehearsal) -> list[str]:
     columns = by_column(sites)
     declared: list[dict[str, Any]] = []
     notes = [DECLARED_NOTE]
-    for first in sites[0].summary.columns:
-        column = columns[first.key]
+    for at_first_site in sites[0].summary.columns:
+        name = at_first_site.name
+        column = columns[at_first_site.key]
         if is_left_out(column):
             continue
         if all(summary.kind is not Kind.CATEGORY for summary in column.values()):
-            declared.append({"name": first.name})
+            declared.append({"name": name})
             continue
         values = surveyed_values(column)
-        if len(values) < 2:
+        if len(values) < 2:  # a constant column predicts nothing
             continue
-        declared.append({"name": first.name, "categories": values})
+        declared.append({"name": name, "categories": values})
         if any(summary.has_unknown for summary in column.values()):
-            notes.append(f"column {first.name!r} has rare values; add them to its categories in privacy.columns")
-        if rehearsal.preparation and rehearsal.preparation.is_raw:  # only then do sites name their rare values
-            notes += rare_value_notes(first.name, column)
+            notes.append(f"column {name!r} has rare values; add them to its categories in privacy.columns")
+        # Sites name their rare values only for a model that takes each column raw, as one input.
+        if rehearsal.preparation and rehearsal.preparation.is_raw:
+            notes += rare_value_notes(name, column)
     document["spec"]["privacy"]["columns"] = declared
     _declare_outcome(document["spec"]["data"]["parameters"], sites)
     return notes
@@ -58,7 +60,8 @@ def _declare_outcome(parameters: dict[str, Any], sites: Sequence[SurveyedSite]) 
     """List the classes, and name the columns of the outcome as the first site does."""
     summary = sites[0].summary
     design = summary.design
-    if design.outcome is Outcome.CLASSES and not design.positive and not design.classes:
+    user_named_classes = bool(design.positive or design.classes)
+    if design.outcome is Outcome.CLASSES and not user_named_classes:
         parameters["classes"] = surveyed_classes(sites)
     for role in parameters.keys() & {"label", "time", "event"}:
         column = summary.time if role == "time" else summary.label
@@ -83,7 +86,8 @@ def surveyed_classes(sites: Sequence[SurveyedSite]) -> list[str]:
 def surveyed_values(column: BySite) -> list[str]:
     """Return the values of a column at all sites, in the order of their keys, as the first site spells each."""
     names = level_names(column).values()
-    # A spelling must lead back to its key. "y" means yes only beside an "n", so otherwise the key itself is listed.
+    # Sites compute the keys again from the declared list, where "y" is read as yes only if "n" is listed too.
+    # If no spelling in that list would give a value's key, the key itself is listed.
     answers = short_answers({value_key(name) for name in names})
     spellings = {}
     for name in names:

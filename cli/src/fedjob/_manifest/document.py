@@ -42,7 +42,7 @@ def table_document(request: TablesRequest, head: Mapping[str, Any], tail: Mappin
     data, groups = data_and_groups(request.data, request.tables, request.folder, request.clients)
     if request.parameters:
         data["parameters"] = dict(request.parameters)
-    if request.external:
+    if request.external:  # the sites of a federation, which have their own files
         groups = [{"name": "sites", "external": dict(request.external)}]
     for group in groups:
         if site_parameters := request.sites.get(group["name"]):
@@ -62,8 +62,9 @@ def prediction_document(request: TablesRequest, model: str, strategy: dict[str, 
     if strategy.get("name") != NEWTON:
         head["training"] = {"epochs": 2, "batchSize": 32, "learningRate": model_traits(model).learning_rate}
     # Only differential privacy for whole clients sets a weighting here, and it forbids them to send metrics.
-    modes = [] if "weighting" in strategy else ["Clients"]
-    return table_document(request, head, {"evaluation": {"modes": modes}})
+    protects_whole_clients = "weighting" in strategy
+    modes = [] if protects_whole_clients else ["Clients"]
+    return table_document(request, head, tail={"evaluation": {"modes": modes}})
 
 
 def data_and_groups(
@@ -82,6 +83,7 @@ def data_and_groups(
 def check_privacy(document: dict[str, Any]) -> None:
     """Raise `ManifestError` if a drafted job cannot have the privacy that it asks for."""
     spec = check_document(document).spec
+    # A run has yet to pack the clients into processes, by choosing clientsPerPod.
     if problems := list(privacy_problems(spec, is_packed_later=True)):
         raise ManifestError(problems)
 

@@ -2,6 +2,9 @@
 
 The *request*, which holds the user's options, is checked and then offered to each workload. If none takes it, the
 engine drafts a job that predicts a column of tables, and refuses anything else.
+
+A *workload* is a kind of job that needs no code from its user, and its *drafting* is the object that writes its
+manifests. A draft's *rehearsal* has what was found in the files. ``request.study`` has ``--formula`` and its options.
 """
 
 from dataclasses import replace
@@ -31,8 +34,10 @@ def draft_tables(request: TablesRequest) -> Draft:
     """
     request = _with_group_names(request)
     _check_request(request)
-    check_objects(table for table in request.tables if isinstance(table, str))
+    urls = [table for table in request.tables if isinstance(table, str)]
+    check_objects(urls)
     draft = _draft_once(request)
+    # The files may have columns that identify the patient, mark test rows, or are personal. Those change the options.
     request, proposal_notes = with_proposals(request, draft.rehearsal.proposals)
     request, personal_notes = without_personal(request, draft.rehearsal.personal)
     if proposal_notes or personal_notes:
@@ -75,15 +80,15 @@ def check_outcome(request: TablesRequest) -> None:
     formula = option("--formula")
     label = option("--label")
     example = f"{formula} 'outcome ~ arm + age'"
-    outcome = request.parameters.keys() & {"label", "time", "event"}
+    outcome_options = request.parameters.keys() & {"label", "time", "event"}
     if request.study and "formula" not in request.study:
         flag = "--" + to_snake(min(request.study)).replace("_", "-")
         raise UsageError(f"{option(flag)} needs a formula; write one such as {example}, without {label}")
-    if request.study and outcome:
-        flag = f"--{min(outcome)}"
+    if request.study and outcome_options:
+        flag = f"--{min(outcome_options)}"
         remedy = "name the outcome before the ~, as in outcome ~ arm or Surv(time, event) ~ arm"
         raise UsageError(f"{option(flag)} cannot be combined with {formula}; {remedy}")
-    if not request.study and outcome not in ({"label"}, {"time", "event"}):
+    if not request.study and outcome_options not in ({"label"}, {"time", "event"}):
         raise UsageError(
             f"give a model such as {example}; to predict, name the outcome either with {label} COLUMN, "
             f"or with {option('--time')} COLUMN and {option('--event')} COLUMN"

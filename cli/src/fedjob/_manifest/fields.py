@@ -31,19 +31,22 @@ def fields_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
 def merged(document: Any, changes: Any, model: type[BaseModel] | None) -> Any:
     """Return a document with changes: mappings are merged, ``None`` removes a field, and other values replace it.
 
-    Fields of ``model`` may be in snake_case. A text in place of a section is its name. A section with a new name loses
-    its parameters and traits, which belong to the old one.
+    ``model`` is the document's schema, whose fields may be given in snake_case. A text in place of a section is its
+    name: ``strategy="FedAvg"`` means ``strategy={"name": "FedAvg"}``. A section with a new name loses its fields
+    ``parameters`` and ``traits``, which describe the old one.
     """
     known_fields = field_names(model) if model else []
+    is_named_section = "name" in known_fields
     if isinstance(changes, BaseModel):
         return dump(changes)
-    if isinstance(changes, str) and "name" in known_fields:
+    if isinstance(changes, str) and is_named_section:
         changes = {"name": changes}
     if not isinstance(changes, Mapping):
         return _plain(changes, model)
     result = dict(document) if isinstance(document, dict) else {}
     old_name = result.get("name")
-    if "name" in known_fields and old_name is not None and changes.get("name", old_name) != old_name:
+    new_name = changes.get("name", old_name)
+    if is_named_section and old_name is not None and new_name != old_name:
         result.pop("parameters", None)
         result.pop("traits", None)
     for key, value in changes.items():
@@ -61,7 +64,7 @@ def _plain(value: Any, model: type[BaseModel] | None) -> Any:
     if hasattr(value, "tolist"):
         value = value.tolist()
     if isinstance(value, list | tuple | range):
-        return [merged(None, item, model) for item in value]
+        return [merged(document=None, changes=item, model=model) for item in value]
     if isinstance(value, Enum):
         return value.value
     return os.fspath(value) if isinstance(value, os.PathLike) else value

@@ -98,7 +98,8 @@ def app_error(folder: Path, message: str) -> FedjobError:
 
 def document_of(project: str, spec: dict[str, Any]) -> dict[str, Any]:
     """Return a manifest that is named after a Python project."""
-    name = re.sub(r"[^a-z0-9]+", "-", project.lower()).strip("-")[:40].strip("-")
+    hyphenated = re.sub(r"[^a-z0-9]+", "-", project.lower()).strip("-")
+    name = hyphenated[:40].strip("-")  # the limit for a job's name
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
 
 
@@ -116,6 +117,7 @@ def _dockerfile(folder: Path, image: str) -> str:
     without_flower_extras = [re.sub(r"^flwr\[[^]]*\]", "flwr", dependency) for dependency in dependencies]
     text = _DOCKERFILE.format(image=image, needs=shlex.join(without_flower_extras), version=__version__)
     components = project["tool"]["flwr"]["app"]["components"].values()
+    # A component such as "my_app.client:app" needs the package or module my_app.
     top_modules = {re.split("[.:]", reference)[0] for reference in components}
     for name in sorted(top_modules):
         if (folder / name).is_dir():

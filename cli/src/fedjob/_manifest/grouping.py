@@ -22,18 +22,20 @@ MAX_MEASURED_CLIENTS: Final = 32
 def host_to_measure(job: FederatedJob, index: int, import_path: str, chosen: Mapping[str, int]) -> ClientConfig | None:
     """Return the settings of such a host in a client's group; ``None`` if no two clients would train together.
 
-    ``chosen`` is ``clientsPerPod`` for the groups that a run on this machine would pack by itself.
+    ``chosen`` has the ``clientsPerPod`` that a run on this machine would choose for groups that set none.
     """
     spec = job.spec
     group = client_group(job, index)
-    if group.external is not None or obstacle(spec):
+    if group.external is not None or obstacle(spec):  # an obstacle is a reason why the job cannot have the setting
         return None
-    hosted = min(chosen.get(group.name, clients_per_pod(group)), group_size(group))
+    clients_per_host = chosen.get(group.name, clients_per_pod(group))
+    hosted = min(clients_per_host, group_size(group))
     in_average_round = round(hosted * clients_per_round(spec) / num_clients(spec))
     selected = min(in_average_round, MAX_MEASURED_CLIENTS)
     if selected < 2:
         return None
-    first = next(entry.first for entry in job.status.layout if entry.group == group.name)
-    config = client_config(job, role=PodRole.CLIENT, index=first, trainer_path=import_path)
-    training = training_config(job, round_number=1, index=first)
+    first_client = next(entry.first for entry in job.status.layout if entry.group == group.name)
+    config = client_config(job, role=PodRole.CLIENT, index=first_client, trainer_path=import_path)
+    training = training_config(job, round_number=1, index=first_client)
+    # The field "hosts" is the number of clients that the process hosts.
     return config.model_copy(update={"hosts": selected, "training": training, "baseline": None})

@@ -3,6 +3,8 @@
 Unless the user names a model, the label's values decide: two classes give ``logistic``, more numbers ``linear``, and
 more words ``softmax``. Regressions are fitted by Newton's method, other models by averaging. A *rehearsal* reads the
 files as the job would, and so shows the values. Drafts for a federation share the steps that need no files.
+
+A model may belong to a *workload*, such as boosted trees, whose *drafting* then writes parts of the manifest.
 """
 
 import math
@@ -96,13 +98,14 @@ def _choose_model(request: TablesRequest) -> tuple[ModelChoice, Rehearsal]:
     try:
         rehearsal = _rehearse_model(request, "logistic")
     except FedjobError as refusal:
-        # A site refuses thousands of labels as classes. Any other error comes again.
+        # A site refuses to treat thousands of distinct values as classes, so try them as a measurement.
+        # If that fails too, the first error is the one to show.
         try:
             return for_numbers(), _rehearse_model(request, "linear")
         except FedjobError:
             raise refusal from None
     summaries = [site.summary for site in rehearsal.survey.sites]
-    # Each site counts alone: 0 and 1 here with 1 and 2 there is a mismatch, not a measurement.
+    # Values are counted per site. If one has 0 and 1 and another 1 and 2, they code two classes differently.
     if all(_fewest_label_values(summary) <= 2 for summary in summaries):
         return FOR_TWO_CLASSES, rehearsal
     values = level_rows(summary.label for summary in summaries)
@@ -125,13 +128,15 @@ def _fewest_label_values(site: SiteSummary) -> int:
     if not site.label.has_rare:
         return len(listed)
     unlisted_rows = site.rows - sum(level.rows for level in listed)
-    most_rows_per_value = max(site.min_cell - 1, 1) * (site.patient_rows or 1)
+    largest_unlisted_count = max(site.min_cell - 1, 1)
+    rows_per_patient = site.patient_rows or 1
+    most_rows_per_value = largest_unlisted_count * rows_per_patient
     return len(listed) + math.ceil(unlisted_rows / most_rows_per_value)
 
 
 def _strategy(request: TablesRequest, model: str) -> dict[str, Any]:
     traits = model_traits(model)
-    if traits.algorithm:
+    if traits.algorithm:  # the model brings its own algorithm
         return {}
     # The privacy may come from --set, so only a whole document shows it.
     spec = prediction_document(request, model, {"name": "FedAvg"})["spec"]

@@ -67,9 +67,10 @@ def _location(name: str) -> list[str | int]:
 
 def _override_value(name: str, text: str) -> JsonValue:
     try:
-        documents = read_documents(f"- {text}\n")
+        documents = read_documents(f"- {text}\n")  # as the only item of a list
     except YamlError as error:
-        raise _override_error(name, str(error).partition(": ")[2]) from None
+        _position, _, message = str(error).partition(": ")
+        raise _override_error(name, message) from None
     match documents:
         case [[value]]:
             return value
@@ -92,7 +93,9 @@ def _set(document: dict[str, JsonValue], location: Sequence[str | int], value: J
         if depth == len(location):
             break
         if isinstance(part, str) and parent.get(part) is None:
-            parent[part] = {} if isinstance(location[depth], str) else None
+            # A missing list is not created, so the next pass reports that there is no list.
+            next_part = location[depth]
+            parent[part] = {} if isinstance(next_part, str) else None
         parent = parent[part]
     if value is None and isinstance(parent, dict):
         parent.pop(location[-1], None)

@@ -22,27 +22,29 @@ from fedjob_protocol.aggregator_api import Weighting
 
 def privacy_warnings(spec: FederatedJobSpec) -> Iterator[str]:
     """Yield the leaks of secure aggregation, and those that the budget of differential privacy does not cover."""
-    if is_secure(spec) and (causes := list(_roster_changes(spec))):
+    if is_secure(spec) and (causes := list(_fields_that_vary_parties(spec))):
         yield (
             "the parties of secure aggregation can change, and the difference of two rounds can then show one party's "
             f"update; to avoid it, remove {', '.join(causes)}"
         )
-    if is_secure(spec) and spec.strategy.weighting is not Weighting.UNIFORM and traits(spec).trains:
+    is_weighted = spec.strategy.weighting is not Weighting.UNIFORM
+    if is_secure(spec) and is_weighted and traits(spec).trains:
         yield (
             "secure aggregation is weighted by examples, and unequal weights can show one party's update if its values "
             "are small; to avoid it, set spec.strategy.weighting to Uniform"
         )
-    if settings_of(spec) and spec.model.init_from:
+    differential_privacy = settings_of(spec)
+    if differential_privacy and spec.model.init_from:  # the budget does not cover the training of that initial model
         yield RESTART_WARNING
 
 
-def _roster_changes(spec: FederatedJobSpec) -> Iterator[str]:
+def _fields_that_vary_parties(spec: FederatedJobSpec) -> Iterator[str]:
     """Yield the fields that let a round commit without some client."""
     everyone = num_clients(spec)
     policy = spec.round_policy
     if clients_per_round(spec) < everyone:
         yield "spec.roundPolicy.clientsPerRound"
-    if (policy.min_reports or everyone) < everyone:
+    if policy.min_reports and policy.min_reports < everyone:
         yield "spec.roundPolicy.minReports"
     if spec.min_clients and min_clients(spec) < everyone:
         yield "spec.minClients"

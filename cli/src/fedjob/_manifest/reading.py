@@ -65,6 +65,7 @@ def check_document(document: dict[str, JsonValue], overrides: Sequence[str] = ()
     """
     document = apply_overrides(document, overrides)
     document.pop("status", None)
+    # A privacy setting without a value would be dropped below, and the job would run unprotected.
     if problems := valueless_privacy(document):
         raise ManifestError(problems)
     try:
@@ -78,7 +79,7 @@ def check_document(document: dict[str, JsonValue], overrides: Sequence[str] = ()
 
 def with_layout(job: FederatedJob) -> FederatedJob:
     """Return a job whose status assigns client indices to its groups, as it would when the job runs."""
-    metadata = job.metadata.model_copy(update={"uid": "here"})
+    metadata = job.metadata.model_copy(update={"uid": "here"})  # a placeholder, since the job has not been created
     return job.model_copy(update={"status": FederatedJobStatus(layout=layout(job.spec)), "metadata": metadata})
 
 
@@ -104,5 +105,5 @@ def _without_nulls(model: type[BaseModel] | None, value: Any) -> Any:
     return {
         name: _without_nulls(field_model(model, name), item)
         for name, item in value.items()
-        if item is not None or name not in known
+        if item is not None or name not in known  # unknown fields stay, so that they are reported
     }

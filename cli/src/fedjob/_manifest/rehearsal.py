@@ -47,7 +47,7 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
 
 
 def without_privacy(job: FederatedJob) -> FederatedJob:
-    """Return a job whose rehearsal finds the columns by itself. A private job has to declare them."""
+    """Remove a job's privacy, so that its rehearsal discovers the columns that a private job has to declare."""
     spec = job.spec.model_copy(update={"privacy": None})
     return job.model_copy(update={"spec": spec})
 
@@ -65,10 +65,10 @@ def _read_files(configs: Sequence[ClientConfig], folder: Path, *, fits: bool) ->
     data_set = configs[0].data.name
     if data_set == TABLE:
         task = "reading the tables"
-        seconds = None
+        seconds = None  # the usual time limit
     else:
         task = f"reading the {data_set}"
-        seconds = BASE_SECONDS
+        seconds = BASE_SECONDS  # it may have to download a pretrained model
     process = run_module("fedjob_client._checks.rehearsal", folder=folder, task=task, text=text, seconds=seconds)
     if process.returncode != 0:
         raise DataError(process.stderr)
@@ -82,7 +82,7 @@ def _as_the_job_would_see(job: FederatedJob, rehearsal: Rehearsal) -> Rehearsal:
     privacy = client_privacy(job.spec)
     if privacy is None:
         return rehearsal
-    if privacy.differential:  # the figures are those of the manifest
+    if privacy.differential:  # its figures come from the manifest's declarations, so they say nothing about the data
         return rehearsal.model_copy(update={"survey": without_figures(rehearsal.survey)})
     note = "this preview reads the files of all sites; with secure aggregation, the job learns only their totals"
     return rehearsal.with_survey(notes=(note, *rehearsal.survey.notes))

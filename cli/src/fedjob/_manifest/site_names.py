@@ -39,7 +39,8 @@ def site_of(name: str, files: Sequence[Location]) -> str:
     """Return the group of the only file that has this name; otherwise return the name."""
     paths = dict(zip(group_names(files), map(Path, files), strict=True))
     matches = [group for group, path in paths.items() if name in (path.stem, path.name, str(path))]
-    if len(matches) == 1 and name not in paths:
+    is_group_name = name in paths
+    if len(matches) == 1 and not is_group_name:
         return matches[0]
     return name
 
@@ -53,7 +54,7 @@ def has_duplicates(files: Sequence[Location]) -> bool:
 def _without_compression(path: Path) -> Path:
     if path.suffix.lower() in _COMPRESSED:
         path = path.with_suffix("")
-    if path.suffix == ".gz":
+    if path.suffix == ".gz":  # compressed twice, as in a.csv.gz.zip
         path = path.with_suffix("")
     return path
 

@@ -62,3 +62,4 @@ spec:
 WITH_BASELINE: Final = TEMPLATE.replace("# localBaseline: true ", "localBaseline: true   ").replace(
     "# modes: []                 # no evaluation; remove the objective, too", "modes: [Evaluator, Clients]"
 )
+"""The template with ``localBaseline`` switched on, and with the evaluation by clients that it needs."""

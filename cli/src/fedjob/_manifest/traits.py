@@ -40,16 +40,20 @@ def probed(job: FederatedJob, code: Code, home: Path) -> tuple[FederatedJob, lis
         ManifestError: If the class, its parameters or the declared traits are wrong.
     """
     name = job.spec.strategy.name
-    if name in STRATEGIES or not (module_of(name) or entry_points(group=ENTRY_POINTS, name=name)):
+    if name in STRATEGIES:  # the traits of built-in algorithms are known
+        return job, []
+    names_module = bool(module_of(name))  # as in "my_module:MyAlgorithm"; otherwise a package may register the name
+    if not names_module and not entry_points(group=ENTRY_POINTS, name=name):
         return job, []
     settings = strategy_settings(job.spec).model_dump_json(by_alias=True)
     with code.import_path() as path:
         probe = run_module(PROBE, path, folder=home, task=f"importing {name}", text=settings)
+    # The probe's last line on standard error is either the settings with their traits, or an error message.
     try:
         traits = StrategySettings.model_validate_json(probe.stderr).traits
     except ValidationError:
         problems = [Problem("spec.strategy", probe.stderr.removeprefix("strategy "))]
-        if probe.returncode == NOT_INSTALLED or not module_of(name):  # an image may have another version of a package
+        if probe.returncode == NOT_INSTALLED or not names_module:  # an image may have another version of a package
             return job, problems
         raise ManifestError(problems) from None
     strategy = job.spec.strategy.model_copy(update={"traits": traits})

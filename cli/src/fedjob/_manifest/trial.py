@@ -55,7 +55,7 @@ class Hosting:
     libraries: Sequence[str]
     """Large libraries of its trainers."""
     chosen: Mapping[str, int]
-    """``clientsPerPod`` by name, for the groups that have none and need hosts."""
+    """The ``clientsPerPod`` that the run would choose, by the name of each group that sets none and needs hosts."""
 
 
 def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
@@ -66,18 +66,18 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     """
     local_problems = problems_here(job)
     cluster_problems = unsupported_on_cluster(job.spec)
-    everywhere = [problem for problem in local_problems if problem in cluster_problems]
-    everywhere += template_faults(job)
-    if everywhere:
-        raise ManifestError(everywhere)
+    fatal_problems = [problem for problem in local_problems if problem in cluster_problems]
+    fatal_problems += template_faults(job)
+    if fatal_problems:
+        raise ManifestError(fatal_problems)
     for demand in cluster_demands(job):
         warn(f"warning: a cluster refuses {demand}")
     local_problems += missing_paths(job, home)
-    trainers: dict[str, int] = {}
+    first_group_by_trainer: dict[str, int] = {}
     for index, group in enumerate(job.spec.client_groups):
         if group.trainer:
-            trainers.setdefault(group.trainer, index)
-    for trainer, index in trainers.items():
+            first_group_by_trainer.setdefault(group.trainer, index)
+    for trainer, index in first_group_by_trainer.items():
         process = run_module(TRIAL, "import", trainer, import_path, folder=home, task=f"importing {trainer}")
         problem = Problem(f"spec.clientGroups[{index}].trainer", process.stderr)
         if process.returncode == NOT_INSTALLED:
@@ -90,7 +90,10 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
 def trial_settings(
     job: FederatedJob, index: int, import_path: str, hosting: Hosting
 ) -> tuple[list[str], dict[str, str]]:
-    """Return last arguments and environment of a client that trains for one epoch on a few examples."""
+    """Return the last arguments and the environment of the trial's process.
+
+    The arguments are the names of two environment variables, whose JSON may be too long for a command line.
+    """
     job = with_layout(job)
     indices = client_indices(job.status.layout)
     if index not in indices:
@@ -99,11 +102,11 @@ def trial_settings(
     if group == federation_group(job.spec) and (problem := data_at_sites(job)):
         if group.trainer is None:
             raise UsageError(problem)
-        warn(f"warning: {problem}")  # it may not need them
-    config = _config(job, index, import_path).model_dump_json(by_alias=True, exclude_none=True)
-    by_clients = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
+        warn(f"warning: {problem}")  # a custom trainer may not need those data
+    config = _sampled_client(job, index, import_path).model_dump_json(by_alias=True, exclude_none=True)
+    clients_evaluate = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
     options = TrialOptions(
-        clients_evaluate=by_clients,
+        clients_evaluate=clients_evaluate,
         evaluates=bool(evaluation_modes(job.spec)),
         evaluator_has_data=job.spec.evaluation.data is not None,
         evaluator=_evaluator(job, import_path),
@@ -117,8 +120,8 @@ def trial_settings(
         **gpus_variable(group.gpus),
         **as_variables(CONFIG_VARIABLE, config),
     }
-    documents = {"FEDJOB_TRIAL_TRAINING": _training(job, index), "FEDJOB_TRIAL_OPTIONS": options}
-    for name, document in documents.items():  # they may be too long for arguments
+    documents = {"FEDJOB_TRIAL_TRAINING": _short_training(job, index), "FEDJOB_TRIAL_OPTIONS": options}
+    for name, document in documents.items():
         environment |= as_variables(name, document.model_dump_json(by_alias=True))
     return [*documents], environment
 
@@ -138,7 +141,7 @@ def data_at_sites(job: FederatedJob) -> str | None:
     return f"only the sites have the data {data.name!r}; {remedy}"
 
 
-def _training(job: FederatedJob, index: int) -> TrainingConfig:
+def _short_training(job: FederatedJob, index: int) -> TrainingConfig:
     config = training_config(job, round_number=1, index=index)
     steps = config.local_steps
     if steps:
@@ -146,20 +149,29 @@ def _training(job: FederatedJob, index: int) -> TrainingConfig:
     return config.model_copy(update={"epochs": 1, "local_steps": steps})
 
 
-def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
-    initial = job.spec.model.init_from.file if job.spec.model.init_from else None
-    config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path, model_file=initial)
+def _sampled_client(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
+    """Return the settings of a client, limited to about one batch of examples where a sample is enough."""
+    initial_model = job.spec.model.init_from.file if job.spec.model.init_from else None
+    config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path, model_file=initial_model)
     data = config.data
     clients = len(client_indices(job.status.layout))
     if data.name == TABLE:  # its columns and classes follow from all rows
         return config
-    # A few examples would not have a user for each client.
-    if data.partition and (clients > MAX_LIMITED_CLIENTS or data.partition.scheme is PartitionScheme.BY_USER):
+    if data.partition and clients > MAX_LIMITED_CLIENTS:
         return config
+    if data.partition and data.partition.scheme is PartitionScheme.BY_USER:
+        return config  # a sample would not have a user for each client
     shards = data.partition.shards_per_client if data.partition else 1
-    few = max(_training(job, index).batch_size, shards) * clients
-    limits = {name: min(getattr(data, name) or few, few) for name in ("max_train_samples", "max_test_samples")}
+    sample_size = max(_short_training(job, index).batch_size, shards) * clients
+    limits = {
+        "max_train_samples": _at_most(data.max_train_samples, sample_size),
+        "max_test_samples": _at_most(data.max_test_samples, sample_size),
+    }
     return config.model_copy(update={"data": data.model_copy(update=limits)})
+
+
+def _at_most(user_limit: int | None, sample_size: int) -> int:
+    return min(user_limit, sample_size) if user_limit else sample_size
 
 
 def _evaluator(job: FederatedJob, import_path: str) -> ClientConfig | None:
@@ -169,8 +181,8 @@ def _evaluator(job: FederatedJob, import_path: str) -> ClientConfig | None:
     config = client_config(job, role=PodRole.EVALUATOR, index=0, trainer_path=import_path)
     if config.data.name in SURVEYED:
         return None
-    few = job.spec.training.batch_size
-    data = config.data.model_copy(update={"max_test_samples": min(config.data.max_test_samples or few, few)})
+    batch_size = job.spec.training.batch_size
+    data = config.data.model_copy(update={"max_test_samples": _at_most(config.data.max_test_samples, batch_size)})
     return config.model_copy(update={"data": data})
 
 
@@ -181,14 +193,14 @@ def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hostin
         return None
     entry = next(entry for entry in job.status.layout if entry.group == group.name)
     first = max(index - 1, entry.first)
-    packing = None
+    packing = None  # why the group's clients would share a process, for the message about a leak
     if clients_per_pod(group) > 1:
         packing = f"group {group.name} has {clients_per_pod(group)}"
     elif group.name in hosting.chosen:
         packing = f"a run on this machine would choose {hosting.chosen[group.name]}, to fit into its memory"
     return LeakCheck(
-        host=_config(job, first, import_path).model_copy(update={"hosts": 2}),
-        trainings=(_training(job, first), _training(job, first + 1)),
+        host=_sampled_client(job, first, import_path).model_copy(update={"hosts": 2}),
+        trainings=(_short_training(job, first), _short_training(job, first + 1)),
         libraries=tuple(hosting.libraries),
         packing=packing,
     )

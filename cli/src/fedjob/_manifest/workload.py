@@ -85,9 +85,10 @@ class Drafting:
         return []
 
     def declare_label(self, document: dict[str, Any], config: ClientConfig, columns: Columns) -> str | None:
-        """Describe the label in a manifest from a catalogue, and return a note; ``None`` has its classes listed.
+        """Describe the label in a manifest from a catalogue, and return a note.
 
-        This is asked under secure aggregation, where no site tells its labels.
+        This is asked under secure aggregation, where no site tells its labels. If the result is ``None``, the caller
+        lists the label's classes itself.
         """
         return None
 
@@ -145,7 +146,7 @@ def drafting_of(spec: FederatedJobSpec) -> Drafting:
 
 def drafting_of_model(model: str) -> Drafting:
     """Return the part of a built-in model's workload, or the defaults."""
-    return part_of_job("draft", Drafting, model, None)
+    return part_of_job("draft", Drafting, model, algorithm=None)
 
 
 def all_draftings() -> list[Drafting]:

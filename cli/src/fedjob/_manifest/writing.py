@@ -21,12 +21,13 @@ class _Dumper(yaml.SafeDumper):
     """Quotes by the rules of kubectl, for which ``y`` and ``1e3`` are not text."""
 
 
-def _text(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:
+def _represent_text(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:
+    # A word needs no quotes if it is read back as the same text.
     is_plain = re.fullmatch(r"[A-Za-z][\w./-]*", value) and read_documents(value) == [value]
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=None if is_plain else '"')
 
 
-_Dumper.add_representer(str, _text)
+_Dumper.add_representer(str, _represent_text)
 
 
 def manifest_text(document: Mapping[str, Any], above: Iterable[str], below: Iterable[str]) -> str:

@@ -1,7 +1,7 @@
 """Build the JSON that the live page of a job polls: its state, a row for each round, and one for each client.
 
 The server keeps one `JobPage` for each job. That remembers the rounds that it has read, and sends a browser only those
-that it lacks. ``page.js`` draws them.
+that it lacks. ``page.js`` draws them. Round 0 holds the initial model. A client's ``reports`` counts its updates.
 """
 
 import heapq
@@ -30,6 +30,7 @@ Row = dict[str, Any]
 MAX_NAMED: Final = 20
 """Maximum number of clients that a row names."""
 MAX_MOMENTS: Final = 100
+"""Maximum number of entries in the timeline."""
 MAX_ROWS: Final = 100
 """Maximum number of clients in the table."""
 MAX_FAILURES: Final = 10
@@ -60,7 +61,7 @@ class JobPage:
         with self._lock:
             source = self._source
             problem = None
-            is_running = source.is_running()  # read first: the last change comes before the end
+            is_running = source.is_running()  # asked first: if the run has ended, the job below is its last version
             job = source.load()
             if job.metadata.uid != self._uid:  # the job was deleted and created again
                 self._uid = job.metadata.uid
@@ -77,6 +78,9 @@ class JobPage:
             described = description(
                 job, source.target, utc_now(), is_running=is_running, continuation=source.continuation()
             )
+            shown_clients = {row["client"] for row in clients}
+            first_round = since if uid == self._uid else 0
+            has_unread_rounds = status.rounds.committed >= len(self._rounds.rows)
             return {
                 "name": job.metadata.name,
                 "uid": self._uid,
@@ -86,14 +90,14 @@ class JobPage:
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,
                 "summary": dump(status.summary) if status.summary else {},
-                "lost": sorted({row["client"] for row in clients}.intersection(status.clients.lost_indices)),
-                "rounds": self._rounds.rows[since if uid == self._uid else 0 :],
+                "lost": sorted(shown_clients.intersection(status.clients.lost_indices)),
+                "rounds": self._rounds.rows[first_round:],
                 "clients": clients,
                 "population": population(job, self._rounds.clients),
                 "hosts": hosts(job),
                 "privacy": privacy_line(job),
                 "hides_clients": client_privacy(job.spec) is not None,
-                "more": problem is None and status.rounds.committed >= len(self._rounds.rows),
+                "more": problem is None and has_unread_rounds,
                 "problem": problem,
                 "failures": [failure.model_dump(mode="json") for failure in failures[-MAX_FAILURES:]],
                 "timeline": [
@@ -137,7 +141,8 @@ class JobPage:
         """
         job = self._source.load()
         number = choose_round(job, which)
-        return f"{job.metadata.name}-round-{number}.safetensors", self._source.model(job, number)[0]
+        content, _origin = self._source.model(job, number)
+        return f"{job.metadata.name}-round-{number}.safetensors", content
 
 
 class Rounds:
@@ -158,12 +163,13 @@ class Rounds:
 
     def _add_clients(self, record: RoundRecord) -> None:
         evaluated = {item.client: item.metrics for item in record.client_evaluations}
+        new_reports = 1 if record.round > 0 else 0  # sending the initial model is no update
         for item in record.contributors:
             before = self.clients.get(item.client, {"reports": 0, "bytes": 0})
             self.clients[item.client] = {
                 "client": item.client,
                 "name": item.name,
-                "reports": before["reports"] + (record.round > 0),
+                "reports": before["reports"] + new_reports,
                 "bytes": before["bytes"] + item.bytes,
                 "round": record.round,
                 "at": record.started_at.timestamp() + item.received_seconds,
@@ -184,17 +190,18 @@ def client_rows(job: FederatedJob, known: Mapping[int, Row], failures: Iterable[
 
     Of more than `MAX_ROWS` clients, those with a problem are chosen first, then lost ones, then the latest reports.
     """
-    problems = {
-        failure.client: {"problem": f"round {failure.round}: {failure.reason}: {failure.message}"}
-        for failure in failures
-        if failure.round > known.get(failure.client, {}).get("round", -1)
-    }
+    problems: dict[int, Row] = {}
+    for failure in failures:
+        last_reported_round = known.get(failure.client, {}).get("round", -1)
+        if failure.round > last_reported_round:
+            problems[failure.client] = {"problem": f"round {failure.round}: {failure.reason}: {failure.message}"}
     lost = frozenset(job.status.clients.lost_indices)
     indices = client_indices(job.status.layout)
 
     def rank(index: int) -> tuple[bool, bool, int]:
         row = known.get(index, {})
-        return index in problems or bool(row.get("problem")), index in lost, row.get("round", -1)
+        has_problem = index in problems or bool(row.get("problem"))
+        return has_problem, index in lost, row.get("round", -1)
 
     rows = []
     for index in sorted(heapq.nlargest(MAX_ROWS, indices, key=rank)):
@@ -234,7 +241,7 @@ def _row(record: RoundRecord) -> Row:
 
 def _ranges(record: RoundRecord) -> dict[str, tuple[float, float]]:
     """Return the lowest and highest value of each metric among the clients: held out, or else in training."""
-    if record.spread:
+    if record.spread:  # the clients have evaluated on their held-out data
         return {name: (spread.lowest, spread.highest) for name, spread in record.spread.items()}
     values: dict[str, list[float]] = {}
     for item in record.contributors:

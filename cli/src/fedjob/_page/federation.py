@@ -1,7 +1,7 @@
 """Serve the coordinator's page: the sites of a federation, their data, and the jobs that wait for them.
 
 Each request asks the hub for its view of sites and jobs, and for the *catalogue*, in which sites list the data sets and
-columns that they offer. ``federation.html`` renders both.
+columns that they offer. ``federation.html`` renders both. The *hub* is the server that the sites have joined.
 """
 
 from collections import defaultdict
@@ -67,7 +67,9 @@ def page_of(view: FederationView, catalogue: Catalogue) -> str:
     """Return the page as HTML."""
     data: dict[str, dict[str, OfferedDataSet]] = defaultdict(dict)
     for site, offer in catalogue.sites.items():
-        for name, data_set in offer.data.items() if offer else ():
+        if not offer:
+            continue
+        for name, data_set in offer.data.items():
             data[name][site] = data_set
     return _template().render(view=view, offers=catalogue.sites, data=data, columns=_columns, lack=obstacle_of)
 
@@ -85,5 +87,7 @@ def _columns(sites: dict[str, OfferedDataSet]) -> list[list[_Variant]]:
     for site, data in sites.items():
         for column in data.columns or ():
             form = column.kind, column.unit, frozenset(column.categories or ())
-            by_key[name_key(column.name)].setdefault(form, _Variant(column, [])).sites.append(site)
+            by_form = by_key[name_key(column.name)]  # the key ignores differences of spelling
+            variant = by_form.setdefault(form, _Variant(column, sites=[]))
+            variant.sites.append(site)
     return [[*variants.values()] for variants in by_key.values()]

@@ -44,12 +44,15 @@ class PageHandler(Handler, ABC):
 
     def _answer(self) -> None:
         """Answer a request that has the token of the page."""
-        self.close_connection |= self.command == "POST"  # the body is not read
+        if self.command == "POST":  # its body is not read, and would be taken for the next request
+            self.close_connection = True
         path, _, query = self.path.removeprefix("/").partition("?")
         token, *parts = path.split("/")
-        is_ours = secrets.compare_digest(token.encode(), self.server.token.encode())
-        # Another site's name may resolve to this address (DNS rebinding).
-        if not (is_ours and parts and self.headers.get("Host") in self.server.hosts):
+        has_token = secrets.compare_digest(token.encode(), self.server.token.encode())
+        has_slash_after_token = bool(parts)
+        # Another website's name may resolve to this address (DNS rebinding).
+        has_our_host = self.headers.get("Host") in self.server.hosts
+        if not (has_token and has_slash_after_token and has_our_host):
             self._send(HTTPStatus.NOT_FOUND, "text/plain", b"wrong address; it ends with a slash\n")
             return
         try:
@@ -66,6 +69,6 @@ class PageHandler(Handler, ABC):
     def _send_json(self, document: Any, status: HTTPStatus = HTTPStatus.OK) -> None:
         self._send(status, "application/json", json.dumps(document).encode())
 
-    def _send(self, status: HTTPStatus, kind: str, body: bytes, headers: dict[str, str] | None = None) -> None:
-        kind = f"{kind}; charset=utf-8" if kind.startswith("text/") else kind
-        self.send(status, body, {**HEADERS, **(headers or {}), "Content-Type": kind})
+    def _send(self, status: HTTPStatus, content_type: str, body: bytes, headers: dict[str, str] | None = None) -> None:
+        content_type = f"{content_type}; charset=utf-8" if content_type.startswith("text/") else content_type
+        self.send(status, body, {**HEADERS, **(headers or {}), "Content-Type": content_type})

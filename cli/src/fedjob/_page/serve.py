@@ -51,7 +51,10 @@ class _Handler(PageHandler):
             case "GET", "jobs":
                 self._send_json({"jobs": len(jobs)})
             case "GET", "jobs", number if number in jobs:
-                self._send_json(jobs[number].data(query.get("uid", ""), int(query.get("since", 0))))
+                # The browser says which job it shows, and the first round that it lacks.
+                shown_uid = query.get("uid", "")
+                first_round = int(query.get("since", 0))
+                self._send_json(jobs[number].data(shown_uid, first_round))
             case "GET", "jobs", number, "models", ("best" | "newest") as which if number in jobs:
                 name, data = jobs[number].model("final" if which == "newest" else which)
                 disposition = {"Content-Disposition": f'attachment; filename="{name}"'}

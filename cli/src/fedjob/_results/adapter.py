@@ -18,17 +18,18 @@ from fedjob_protocol._numerics.tensors import encode
 WEIGHTS: Final = "adapter_model.safetensors"
 CONFIG: Final = "adapter_config.json"
 IMPORTING: Final = ("auto_mapping", "megatron_config", "megatron_core")
-"""Settings that make PEFT import a module. A client wrote the description, and must not choose one."""
+"""Settings that make PEFT import a module. They are dropped, or a client could choose code that the user runs."""
 
 
 def is_adapter_file(path: Location, description: ModelDescription) -> bool:
     """Return whether a model is an adapter, and is written under the name that PEFT looks for."""
-    return description.loading == "Peft" and str(path).replace("\\", "/").rpartition("/")[2] == WEIGHTS
+    _, _, file_name = str(path).replace("\\", "/").rpartition("/")  # of a URL, or of a path on any system
+    return description.loading == "Peft" and file_name == WEIGHTS
 
 
 def adapter_bytes(checkpoint: bytes, arrays: Mapping[str, Any], description: ModelDescription) -> bytes:
     """Return the checkpoint, with the adapter's frozen tensors if it has any."""
-    constants = restored({}, description, with_constants=True)
+    constants = restored(arrays={}, description=description, with_constants=True)
     if not constants:
         return checkpoint
     frozen = {name: as_floats(array) for name, array in constants.items()}
@@ -40,11 +41,11 @@ def write_config(path: Location, description: ModelDescription, *, force: bool) 
     if description.adapter_config is None:
         return
     config = {name: value for name, value in description.adapter_config.items() if name not in IMPORTING}
-    refusal = UsageError(f"{CONFIG} exists")
+    already_exists = UsageError(f"{CONFIG} exists")
     target = location(str(path).removesuffix(WEIGHTS) + CONFIG)
     try:
-        with written(target, if_exists=None if force else refusal) as file:
+        with written(target, if_exists=None if force else already_exists) as file:
             file.write_text(json.dumps(config, indent=2) + "\n", encoding="utf-8")
     except UsageError as error:
-        if error is not refusal:
+        if error is not already_exists:
             raise

@@ -10,7 +10,9 @@ from fedjob_protocol.algorithms import Result
 def final_results(source: Source, job: FederatedJob) -> tuple[Result, ...]:
     """Return the results of a complete job; raise `FedjobError` if its rounds cannot be read."""
     model = job.status.model
-    if job.status.phase is not Phase.COMPLETE or model is None or not traits(job.spec).has_site_code:
+    if job.status.phase is not Phase.COMPLETE or model is None:
+        return ()
+    if not traits(job.spec).has_site_code:  # its clients only send plain updates, so the result is the model
         return ()
     records = source.rounds(job, since=model.round, limit=1)
     return tuple(result for record in records for result in record.results or ())

@@ -29,10 +29,10 @@ def model_card(
     record = next((item for item in records if item.round == round_number), None)
     chain = [_link(earlier) for earlier in records if earlier.round <= round_number]
     # A job that only serves the kept volume of a deleted one stands in for that job.
-    kept = status.volume if job.spec.aggregator.storage.read_only else None
+    kept_volume = status.volume if job.spec.aggregator.storage.read_only else None
     card: dict[str, Any] = {
-        "job": kept.job if kept else job.metadata.name,
-        "uid": kept.job_uid if kept else job.metadata.uid,
+        "job": kept_volume.job if kept_volume else job.metadata.name,
+        "uid": kept_volume.job_uid if kept_volume else job.metadata.uid,
         "seed": job.spec.seed,
         "model": dump(job.spec.model),
         "strategy": algorithm_name(job.spec),
@@ -47,20 +47,23 @@ def model_card(
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
         "chain": chain,
     }
-    if kept and job.spec.model.name == UNKNOWN:  # the volume lacks the spec
+    if kept_volume and job.spec.model.name == UNKNOWN:  # the volume lacks the spec
         card |= dict.fromkeys(("seed", "model", "strategy", "rounds", "phase", "isBest"))
     return card
 
 
 def _link(record: RoundRecord) -> dict[str, Any]:
     link = {"round": record.round, "digest": record.digest, "parent": record.parent}
-    if record.base:
+    if record.base:  # after a divergence, the round started from the best model, not from its parent
         link["base"] = record.base.digest
     return link
 
 
 def own_card(card: Mapping[str, Any], identity: OwnModel, records: Sequence[RoundRecord]) -> dict[str, Any]:
-    """Turn a card into that of a client's own model, which has other metrics, and none of the job's privacy."""
+    """Turn a card into that of a client's own model: the job's with its personal layers, or one that it trained alone.
+
+    Such a model has other metrics, and none of the job's privacy.
+    """
     evaluations = (entry for record in records if record.round == card["round"] for entry in record.client_evaluations)
     evaluation = next((entry for entry in evaluations if entry.client == identity.index), None)
     metrics = dict(evaluation.metrics) if evaluation else {}
@@ -86,22 +89,27 @@ def _privacy(job: FederatedJob, record: RoundRecord | None, records: Sequence[Ro
         privacy["epsilon"] = max(privacy.get("epsilon") or 0.0, *spent)
     if record and record.spending:
         privacy["epsilonAtRound"] = record.spending.epsilon
-    if record and record.seal:
+    if record and record.seal:  # the digest of a secure sum's parties, which sites have in their audit logs
         privacy["seal"] = record.seal
     return {"privacy": privacy} if privacy else {}
 
 
 def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord]) -> dict[str, Any]:
-    """Return the part of a model card that says how the columns of a table become inputs, or lists its classes."""
+    """Return the part of a model card that says how the columns of a table become inputs, or lists its classes.
+
+    The *preparation* in the checkpoint knows columns and classes only by normalised *keys*. Their names come from the
+    *survey* of the sites' data in round 0.
+    """
     preparation = preparation_of(header.metadata)
     if preparation is None:
         columns = job.status.columns.model.names if job.status.columns else ()
-        return {"columns": list(columns)} if any(hashed(name) != name for name in columns) else {}
+        has_readable_names = any(hashed(name) != name for name in columns)  # hashed() leaves a hash as it is
+        return {"columns": list(columns)} if has_readable_names else {}
     survey = named_survey(job, records[0].survey) if records and records[0].survey else None
-    if examples_kind(job):
-        spelt = spelt_classes(job, survey.sites if survey else ())
+    if examples_kind(job):  # images or texts
+        class_names = spelt_classes(job, survey.sites if survey else ())
         entries = {
-            "classes": [spelt.get(key, key) for key in preparation.classes],
+            "classes": [class_names.get(key, key) for key in preparation.classes],
             "window": list(preparation.design.window or ()),
         }
         return {name: value for name, value in entries.items() if value}

@@ -2,7 +2,8 @@
 
 A `Description` has the *cause* of the state and a *remedy*, the next step with its commands. `description` derives both
 from the status alone. `with_evidence` adds what only a cluster shows, such as a pod's problems or a missing operator.
-The timeline lists the job's conditions, rounds and failures by time.
+The timeline lists the job's conditions, rounds and failures by time. A *target* is the job as commands name it, and
+replaces ``NAME`` in a remedy. A *host* is a process with several clients.
 """
 
 import math
@@ -45,7 +46,9 @@ _WAITING: Final = re.compile(r"waiting for client (\d+)\b(?!,)")
 MAX_ALIKE: Final = 5
 """Failures of one kind and attempt that get a line each."""
 WITH_CLIENTS: Final = frozenset({Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
+"""The phases in which a job needs its clients."""
 _UNEXPLAINED: Final = frozenset({Reason.WAITING_FOR_CLIENTS, Reason.AGGREGATOR_STARTING, Reason.ROUND_IN_PROGRESS})
+"""The reasons that say that a job waits, but not why."""
 _NEXT: Final = {
     Phase.COMPLETE: "Download the model: `fedjob model pull NAME`.",
     Phase.SUSPENDED: "Continue: `fedjob resume NAME`.",
@@ -114,9 +117,11 @@ def description(
         remedy = _next_step(job, target)
     if is_running and status.phase in WITH_CLIENTS:
         cause, remedy = with_disruptions(job, cause, remedy)
-    if (status.survey or status.local_baseline) and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
+    is_worth_a_report = bool(status.survey or status.local_baseline)
+    if is_worth_a_report and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
         remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
-    if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
+    has_stopped_early = state == "Interrupted" or status.phase is Phase.FAILED
+    if continuation and has_stopped_early:
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
     return Description(
         state=state,
@@ -142,7 +147,7 @@ def _warnings(job: FederatedJob, target: str) -> Iterator[str]:
 
 
 def _cause(job: FederatedJob) -> str:
-    """Return the job's message; that of an open round lacks the container that a participant waits for."""
+    """Return the job's message. If an open round waits for a client's container, add which one."""
     message = job.status.message or ""
     clients = job.status.condition(ConditionType.CLIENTS_READY)
     if clients is None or root_cause(job.status.reason, message) is not Reason.ROUND_IN_PROGRESS:
@@ -158,20 +163,26 @@ def _next_step(job: FederatedJob, target: str) -> str:
         return ""
     step = _NEXT.get(job.status.phase, "")
     folder = export_of(job).suggested_folder(job)
-    if folder and not job.spec.model.exclude:
+    has_personal_layers = bool(job.spec.model.exclude)
+    if folder and not has_personal_layers:
         step = step.replace("model pull NAME", f"model pull NAME --format {folder.format}")
     best = best_round(job) if is_complete else None
     if best is None:
         return step.replace("NAME", target)
-    step = step.replace("`.", " --checkpoint best`.").replace("NAME", target)
+    step = step.replace("`.", " --checkpoint best`.").replace("NAME", target)  # at the end of the command
     return f"{step} The best is from {best}."
+
+
+def _is_on_cluster(job: FederatedJob) -> bool:
+    return job.status.images is not None  # a run on this machine has no container images
 
 
 def _slow_remedy(job: FederatedJob, target: str, now: datetime) -> str:
     """Return the next step for a round that is slow for no known reason."""
     current = job.status.current_round
     waiting = _WAITING.search(job.status.message or "")
-    if job.status.images and current and current.deadline and now - current.deadline > UNSEEN_AFTER:
+    deadline = current.deadline if current else None
+    if _is_on_cluster(job) and deadline and now - deadline > UNSEEN_AFTER:
         return "No operator has reacted to the deadline. Find out why: `fedjob doctor`."
     index = f" --index {waiting[1]}" if waiting else ""
     return f"See what the client does: `fedjob logs {target} --role client{index}`."
@@ -180,21 +191,24 @@ def _slow_remedy(job: FederatedJob, target: str, now: datetime) -> str:
 def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
     """Yield the problems of pods that do not stop a job on a cluster."""
     status = job.status
-    if (use := status.condition(ConditionType.GPUS_USED)) and use.reason == Reason.GPU_UNUSED:
-        yield Reason.GPU_UNUSED, use.message
+    if (gpu_use := status.condition(ConditionType.GPUS_USED)) and gpu_use.reason == Reason.GPU_UNUSED:
+        yield Reason.GPU_UNUSED, gpu_use.message
     clients = status.condition(ConditionType.CLIENTS_READY) if status.phase in WITH_CLIENTS else None
-    if clients and clients.reason == Reason.CLIENTS_READY and (missing := clients.message.partition("; ")[2]):
-        yield Reason.WAITING_FOR_CLIENTS, missing
-    if status.images and status.recent_rounds:
+    if clients and clients.reason == Reason.CLIENTS_READY:
+        _ready_count, _, missing = clients.message.partition("; ")
+        if missing:
+            yield Reason.WAITING_FOR_CLIENTS, missing
+    if _is_on_cluster(job) and status.recent_rounds:
         row = status.recent_rounds[-1]
         if "the evaluator" in (row.evaluation_problem or ""):
             yield Reason.EVALUATION_FAILED, f"round {row.number}: {row.evaluation_problem}"
-    oldest = status.recent_rounds[0].committed_at if status.recent_rounds else None
+    oldest_commit = status.recent_rounds[0].committed_at if status.recent_rounds else None
     failed_pods = [pod for pod in status.stopped_pods or () if pod.is_failure and pod.reason in set(Reason)]
     if failed_pods:
         pod = failed_pods[-1]
         is_shown = pod.message in f"{status.message} {clients.message if clients else ''}"
-        if not is_shown and not is_finished(status) and (oldest is None or pod.stopped_at >= oldest):
+        is_recent = oldest_commit is None or pod.stopped_at >= oldest_commit
+        if is_recent and not is_shown and not is_finished(status):
             yield Reason(pod.reason), f"{program_title(job, pod.role, pod.index)}: {pod.reason}: {pod.message}"
 
 
@@ -214,14 +228,19 @@ def with_evidence(source: Source, job: FederatedJob, described: Description, *, 
     problems = read_unreported(source, job, utc_now(), is_held_up=is_held_up)
     described = with_unreported(job, source.target, described, problems)
     if reads_log and (described.reason not in HEALTHY or problems or any(_pod_problems(job))):
-        described = replace(described, log=telling_log(source, job, "; ".join((described.cause, *described.warnings))))
+        described = replace(described, log=telling_log(source, job, _whole_text(described)))
     return _with_operator(source, job, described)
 
 
+def _whole_text(described: Description) -> str:
+    return "; ".join((described.cause, *described.warnings))
+
+
 def with_unreported(job: FederatedJob, target: str, described: Description, problems: list[Unreported]) -> Description:
-    """Add one problem for each new reason. It becomes the cause if the status knows none."""
+    """Add the problems that the status lacks, one for each reason. One becomes the cause if the status knows none."""
     for problem in problems:
-        if f": {problem.reason}: " in "; ".join((described.cause, *described.warnings)):
+        is_mentioned = f": {problem.reason}: " in _whole_text(described)
+        if is_mentioned:
             continue
         text = f"{problem.subject}: {problem.reason}: {problem.message}"
         remedy = remedy_for(job, problem.reason, text, target)
@@ -288,7 +307,7 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         text = f"{program_title(job, stop.role, stop.index)} lost its pod: {stop.reason}: {stop.message}"
         text += f" ({stop_verdict(stop)})"
         moments.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
-    moments += [moment for event in events if (moment := _moment(event)) and not _repeats_stop(job, event)]
+    moments += [moment for event in events if (moment := _event_moment(event)) and not _repeats_stop(job, event)]
     return sorted(moments, key=lambda moment: moment.at)
 
 
@@ -312,8 +331,8 @@ def _failure_moments(failures: Iterable[LoggedFailure]) -> Iterator[Moment]:
             yield Moment(at=failure.at, text=text, is_warning=True)
 
 
-def _moment(event: Document) -> Moment | None:
-    """Return an Event; ``None`` if its time cannot be read."""
+def _event_moment(event: Document) -> Moment | None:
+    """Return the line for a Kubernetes Event; ``None`` if its time cannot be read."""
     try:
         at = datetime.fromisoformat(event.get("lastTimestamp") or event["eventTime"])
     except (KeyError, TypeError, ValueError):
@@ -354,17 +373,16 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     left = "" if described.seconds_left is None else f", about {timedelta(seconds=round(described.seconds_left))} left"
     lost = f"; lost: client {index_ranges(status.clients.lost_indices)}" if status.clients.lost_indices else ""
     better = f"; the best is from {other}" if (other := best_round(job)) else ""
+    state = described.state
+    if described.reason not in {None, state}:
+        state += f" ({described.reason})"
+    strategy = algorithm_name(job.spec)
     return [
         ("job", job.metadata.name),
-        (
-            "state",
-            described.state
-            if described.reason in {None, described.state}
-            else f"{described.state} ({described.reason})",
-        ),
+        ("state", state),
         ("cause", described.cause),
         ("next", described.remedy),
-        ("strategy", "" if (name := algorithm_name(job.spec)) == "FedAvg" else name),
+        ("strategy", "" if strategy == "FedAvg" else strategy),
         ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("helped", baseline_line(job)),

@@ -24,10 +24,14 @@ _OTHER_CLIENT: Final = re.compile(r"clients? \d+(?: to \d+)?: ")
 def with_disruptions(job: FederatedJob, cause: str, remedy: str) -> tuple[str, str]:
     """Return the cause and the next step of a job, with the disruptions that its message leaves out."""
     explanations = dict(_replacements(job))
-    for bare, explained in explanations.items():
-        cause = cause.replace(bare, explained) if bare in cause else f"{cause}; {explained}"
+    for reported, explained in explanations.items():
+        if reported in cause:
+            cause = cause.replace(reported, explained)
+        else:
+            cause += f"; {explained}"
     is_only_waiting = not remedy or root_cause(job.status.reason, cause) is Reason.WAITING_FOR_CLIENTS
-    if explanations and is_only_waiting and not _OTHER_CLIENT.search(cause):
+    names_other_problem = _OTHER_CLIENT.search(cause) is not None
+    if explanations and is_only_waiting and not names_other_problem:
         return cause, _CONTINUES
     return cause, remedy
 
@@ -38,14 +42,16 @@ def _replacements(job: FederatedJob) -> Iterator[tuple[str, str]]:
     clients = status.condition(ConditionType.CLIENTS_READY)
     parts = clients.message.split("; ") if clients else []
     stops = {stop.index: stop for stop in status.stopped_pods or () if stop.role == "client"}
-    # A tally names the disrupted pod until a new one is ready; the list of stops keeps it for longer.
+    # A tally is the status's count of a client's pods. It names a disrupted pod only until the new one is ready, so
+    # it shows who is still waiting. The list of stops also has old disruptions, and only supplies the reason.
     tallies = (tally for tally in status.pod_tallies or () if tally.role == "client" and tally.disrupted_pod)
-    for index in (index for tally in tallies for index in tally.indices):
+    waiting_clients = [index for tally in tallies for index in tally.indices]
+    for index in waiting_clients:
         stop = stops.get(index)
         title = program_title(job, "client", index)
         if stop and stop.is_failure:
             continue
         event = "was evicted" if stop and stop.reason == Reason.EVICTED else "lost its pod"
-        for bare in (f"{title}: {step}" for step in _REPLACEMENT):
-            if bare in parts:
-                yield bare, f"{title} {event} and is being replaced; this does not count as a failure"
+        for reported in (f"{title}: {step}" for step in _REPLACEMENT):
+            if reported in parts:
+                yield reported, f"{title} {event} and is being replaced; this does not count as a failure"

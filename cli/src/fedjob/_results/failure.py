@@ -31,34 +31,38 @@ def failure_of(source: Source, job: FederatedJob) -> JobFailedError:
     """Return the error of a failed job, with the last traceback of its clients."""
     description = describe_source(source, job)
     traceback = ""
-    for read in (_reported, _logged):
+    for read in (_reported_traceback, _logged_traceback):
         with suppress(FedjobError, ValueError):  # the failure matters more than its details
-            traceback = traceback or read(source, job)
+            traceback = read(source, job)
+        if traceback:
+            break
     message = f"job {job.metadata.name} failed: {description.cause}"
     return JobFailedError(message, reason=description.reason or "", remedy=description.remedy, traceback=traceback)
 
 
-def _reported(source: Source, job: FederatedJob) -> str:
-    failures = [failure for failure in passive(source).failures(job) if failure.traceback]
+def _reported_traceback(source: Source, job: FederatedJob) -> str:
+    """Return the last traceback that a client has reported in the round that could not be committed."""
+    source = passive(source)  # which starts no aggregator to read from it
+    failures = [failure for failure in source.failures(job) if failure.traceback]
     failures = [failure for failure in failures if failure.round > job.status.rounds.committed]
     return failures[-1].traceback if failures else ""
 
 
-def _logged(source: Source, job: FederatedJob) -> str:
+def _logged_traceback(source: Source, job: FederatedJob) -> str:
     """Return a traceback from the logs. A trainer that fails outside a training reports none."""
     for role in (PodRole.CLIENT, PodRole.EVALUATOR):
         which = ProgramFilter(job=job.metadata.name, role=role)
         if isinstance(source, RunFolder):
-            traceback = _traceback(run_logs(source, which, follow=False, tail=TAIL_LINES))
+            traceback = _last_traceback(run_logs(source, which, follow=False, tail=TAIL_LINES))
         else:
-            traceback = _traceback(saved_logs(job, which, tail=TAIL_LINES))
-            traceback = traceback or _traceback(container_logs(source, which, tail=TAIL_LINES))
+            traceback = _last_traceback(saved_logs(job, which, tail=TAIL_LINES))
+            traceback = traceback or _last_traceback(container_logs(source, which, tail=TAIL_LINES))
         if traceback:
             return traceback
     return ""
 
 
-def _traceback(lines: Iterable[LogLine]) -> str:
+def _last_traceback(lines: Iterable[LogLine]) -> str:
     """Return the last traceback of the first program that has one."""
     for _, of_program in itertools.groupby(lines, key=lambda line: line.program):
         text = "\n".join(_unpacked(line.line) for line in of_program)

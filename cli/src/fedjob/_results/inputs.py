@@ -74,8 +74,10 @@ class Inputs:
     @property
     def path(self) -> str:
         """Path of the request, with the options for images or a table."""
-        options = {"size": self.image_size, "invert": "1" if self.is_inverted else None}
-        options = options if self.images else {"id": self.id_column}
+        if self.images:
+            options = {"size": self.image_size, "invert": "1" if self.is_inverted else None}
+        else:
+            options = {"id": self.id_column}
         query = urlencode({name: value for name, value in options.items() if value})
         return f"{PREDICT_PATH}?{query}" if query else PREDICT_PATH
 
@@ -94,13 +96,16 @@ def read_inputs(path: Location) -> list[Any]:
 
 
 def _parser(path: Location, raw: bytes) -> Callable[[Location, bytes], list[Any]]:
+    """Choose the parser by the file's ending, or else by its first character."""
     by_suffix = {".npz": _parse_npz, ".json": _parse_json, ".csv": _parse_table, ".tsv": _parse_table}
     start = raw[:1024].decode(json.detect_encoding(raw), errors="ignore").lstrip()
-    return by_suffix.get(Path(path).suffix.lower(), _parse_json if start[:1] in "[{" else _parse_table)
+    by_content = _parse_json if start[:1] in ("", "[", "{") else _parse_table
+    return by_suffix.get(Path(path).suffix.lower(), by_content)
 
 
 def _rows(path: Location, raw: bytes) -> list[Any]:
-    rows = _parser(path, raw)(path, raw)
+    parse = _parser(path, raw)
+    rows = parse(path, raw)
     try:
         is_finite = bool(np.isfinite(np.array(rows, dtype=np.float64)).all())
     except (ValueError, TypeError, OverflowError):
@@ -113,7 +118,7 @@ def _rows(path: Location, raw: bytes) -> list[Any]:
 def picture_files(paths: Iterable[Location]) -> Iterator[Location]:
     """Yield each file, and the images below each folder in the order of their paths, without hidden ones."""
     for path in paths:
-        if isinstance(path, str) or not path.is_dir():
+        if isinstance(path, str) or not path.is_dir():  # a text is the URL of an object
             yield path
             continue
         with file_errors(path, exit_code=EXIT_USAGE):
@@ -123,15 +128,15 @@ def picture_files(paths: Iterable[Location]) -> Iterator[Location]:
         yield from images
 
 
-def _images_below(folder: Path, above: set[Path]) -> Iterator[Path]:
+def _images_below(folder: Path, ancestors: set[Path]) -> Iterator[Path]:
     for path in folder.iterdir():
         if path.name.startswith((".", "__MACOSX")):
             continue
         if not path.is_dir():
             if path.suffix.lower() in PICTURE_ENDINGS:
                 yield path
-        elif (real := path.resolve()) not in above:  # a link may lead back
-            yield from _images_below(path, {*above, real})
+        elif (real := path.resolve()) not in ancestors:  # a link may lead back
+            yield from _images_below(path, {*ancestors, real})
 
 
 def read_input(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
@@ -139,7 +144,8 @@ def read_input(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
     if isinstance(path, str):
         raw = _read_object(path, most)
     else:
-        with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
+        is_stdin = str(path) == "-"
+        with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if is_stdin else path.open("rb") as file:
             raw = file.read(most + 1)
     if len(raw) > most:
         raise _unusable(path, f"has more than {most} bytes; divide it")
@@ -175,7 +181,8 @@ def _parse_npz(path: Location, raw: bytes) -> list[Any]:
             array = arrays["x" if "x" in names else names[0]]
     except (ValueError, OSError, EOFError, zipfile.BadZipFile) as error:
         raise _unusable(path, f"is not an npz file with numbers: {str(error)[:200]}") from error
-    if array.dtype.kind not in "biuf" or array.ndim < 1:
+    is_numeric = array.dtype.kind in "biuf"  # boolean, integer, unsigned or float
+    if not is_numeric or array.ndim < 1:
         raise _unusable(path, f"has {array.dtype} of shape {array.shape}, expected rows of numbers")
     rows: list[Any] = array.astype(np.float64).tolist()
     return rows
@@ -185,10 +192,10 @@ def _parse_table(path: Location, raw: bytes) -> list[Any]:
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         copy = Path(scratch) / "inputs"  # the path may be a pipe
         copy.write_bytes(raw)
-        done = run_module("fedjob_client._datasets.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
-    if done.returncode:
-        raise _unusable(path, done.stderr)
-    return list(json.loads(done.stdout))
+        process = run_module("fedjob_client._datasets.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
+    if process.returncode:
+        raise _unusable(path, process.stderr)
+    return list(json.loads(process.stdout))
 
 
 def _unusable(path: Location, problem: str) -> FedjobError:

@@ -33,7 +33,7 @@ def check_has_model(source: Source, job: FederatedJob) -> None:
 
 
 def manifest_folder(job: FederatedJob) -> Path:
-    """Return the folder at which a job's relative paths start. A run may come from another machine."""
+    """Return the folder at which a job's relative paths start; the current one if this machine lacks it."""
     home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
     return home if home.is_dir() else Path()
 
@@ -49,14 +49,16 @@ def choose_round(job: FederatedJob, which: str | None) -> int:
     if status.model is None:
         raise ResultError(f"job {name} has no model yet: it is {status.phase}")
     if which is None:
-        return (resulting_model(job) or status.model).round
+        default = resulting_model(job) or status.model
+        return default.round
     if which == "final":
         return status.model.round
     if which == "best":
         if status.best is None:
             raise ResultError(f"job {name} has no best model: no objective was evaluated; use final")
         return status.best.round
-    if not (which.isascii() and which.isdigit() and len(which) < 10):
+    is_round_number = which.isascii() and which.isdigit() and len(which) < 10
+    if not is_round_number:
         raise UsageError(f"{which!r} is neither best nor final nor the number of a round")
     return int(which)
 

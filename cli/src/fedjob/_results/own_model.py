@@ -32,7 +32,8 @@ def wanted_model(job: FederatedJob, client: str | int, checkpoint: str, *, is_al
     name = job.metadata.name
     if is_alone and not spec.training.local_baseline:
         raise UsageError(f"the clients of job {name} have not trained alone; run it with spec.training.localBaseline")
-    if not (is_alone or spec.model.exclude):
+    has_personal_layers = bool(spec.model.exclude)
+    if not is_alone and not has_personal_layers:
         other = f", or add {option('--alone', 'True')}" if spec.training.local_baseline else ""
         raise UsageError(
             f"job {name} has no personal layers (spec.model.exclude), so all its clients have the job's model; omit "
@@ -48,6 +49,7 @@ def _indices(job: FederatedJob) -> list[int]:
 
 
 def _index_of(job: FederatedJob, typed: str) -> int:
+    """Find a client by its name, else by the name of its site, else by its index."""
     indices = _indices(job)
     for name_of in (client_name, site_name, lambda _, index: str(index)):
         if matches := [index for index in indices if name_of(job, index) == typed]:
@@ -70,11 +72,11 @@ def read_own_model(
         FedjobError: If the client's state is not here, or has no such model.
     """
     state_dir = (state_dir or _state_dir(source, job, wanted)).absolute()
-    answers = ((record.round, update) for record in records if record.round for update in record.contributors)
-    trained = [number for number, update in answers if update.client == wanted.index and update.examples]
+    last_trained_round = _last_trained_round(records, wanted.index)
+    has_custom_algorithm = job.spec.strategy.traits is not None
     state = state_dir / wanted.job_uid
     if not (state / f"client-{wanted.index}").is_dir():
-        raise _absent(wanted, state_dir, has_trained=bool(trained))
+        raise _missing_state_error(wanted, state_dir, has_trained=last_trained_round is not None)
     with tempfile.TemporaryDirectory(prefix="fedjob-") as name, file_errors(scratch := Path(name)):
         (scratch / "shared").write_bytes(checkpoint)
         request = {
@@ -83,14 +85,22 @@ def read_own_model(
             "exclude": job.spec.model.exclude,
             "state": str(state),
             # A user's algorithm may let a client answer without a training.
-            "trainedRound": trained[-1] if trained and job.spec.strategy.traits is None else None,
+            "trainedRound": None if has_custom_algorithm else last_trained_round,
         }
         module = "fedjob_client._checks.own_model"
         task = "reading the client's state"
-        done = run_module(module, str(scratch / "own"), folder=scratch, task=task, text=json.dumps(request))
-        if done.returncode:
-            raise ResultError(done.stderr)
+        process = run_module(module, str(scratch / "own"), folder=scratch, task=task, text=json.dumps(request))
+        if process.returncode:
+            raise ResultError(process.stderr)
         return (scratch / "own").read_bytes()
+
+
+def _last_trained_round(records: Sequence[RoundRecord], client: int) -> int | None:
+    for record in reversed(records):
+        has_update = any(update.client == client and update.examples for update in record.contributors)
+        if has_update and record.round > 0:  # round 0 only stores the initial model
+            return record.round
+    return None
 
 
 def identified(job: FederatedJob, records: Sequence[RoundRecord], file: Path) -> tuple[str, OwnModel | None]:
@@ -102,8 +112,10 @@ def identified(job: FederatedJob, records: Sequence[RoundRecord], file: Path) ->
         identity = own_model_of(read_header(data).metadata)
     except (Refusal, ValueError):
         raise UsageError(f"{file} is not a whole model in the format safetensors; pull it in that format") from None
-    is_committed = (identity.checkpoint if identity else digest) in {record.digest for record in records}
-    if not is_committed or (identity and identity.index not in _indices(job)):
+    checkpoint_digest = identity.checkpoint if identity else digest
+    is_committed = checkpoint_digest in {record.digest for record in records}
+    names_unknown_client = identity is not None and identity.index not in _indices(job)
+    if not is_committed or names_unknown_client:
         raise UsageError(f"{file} is not a model of job {job.metadata.name}; name the run or job that it comes from")
     return digest, identity
 
@@ -124,7 +136,7 @@ def _state_dir(source: Source, job: FederatedJob, wanted: OwnModel) -> Path:
     raise UsageError(f"the {wanted.title} {place}, and name the folder with {option('--state-dir')}")
 
 
-def _absent(wanted: OwnModel, state_dir: Path, *, has_trained: bool) -> ResultError:
+def _missing_state_error(wanted: OwnModel, state_dir: Path, *, has_trained: bool) -> ResultError:
     if not has_trained:
         return ResultError(f"there is no {wanted.title}: it has not trained up to this round; choose another client")
     jobs = sorted({folder.parent.name for folder in state_dir.glob("*/client-*")})

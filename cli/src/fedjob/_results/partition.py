@@ -1,7 +1,8 @@
 """Count and draw the examples of a job's clients before anything is trained, for `fedjob partition`.
 
 A child process reads the data as the clients would, and returns each client's *share*: its examples by class. A custom
-trainer may load other data than the manifest names, so its group is counted only on a hopeful assumption, with a note.
+trainer may load other data than the manifest names, so its group's data are *unknown*. A *hopeful* count assumes that
+it loads the manifest's data set, and the user gets a note. A `Survey` is here just the shares of all clients.
 """
 
 from collections.abc import Sequence
@@ -38,24 +39,24 @@ def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     Raises:
         DataError: If the data cannot be read or divided.
     """
-    certain, uncertain_groups = survey_request(job)
+    certain_request, uncertain_groups = survey_request(job)
     _, unknown = survey_request(job, is_hopeful=True)
-    hoped = [name for name in uncertain_groups if name not in unknown]
+    assumed = [name for name in uncertain_groups if name not in unknown]
     notes = []
     try:
-        survey = count_examples(job, home, is_hopeful=True)[0]
+        survey, _ = count_examples(job, home, is_hopeful=True)
     except DataError as error:
-        if not hoped:
+        if not assumed:
             raise
         # A trainer with its own loader may use the name of a data set for files in another layout.
         problem = f"{error.message} (a trainer with its own loader may not need this)"
-        if not certain.clients:
+        if not certain_request.clients:
             raise DataError(f"{job.metadata.name}: the examples cannot be counted: {problem}") from error
-        survey = count_examples(job, home)[0]
-        notes.append(f"the examples of {', '.join(hoped)} cannot be counted: {problem}")
+        survey, _ = count_examples(job, home)
+        notes.append(f"the examples of {', '.join(assumed)} cannot be counted: {problem}")
     else:
-        if hoped:
-            notes.append(f"the counts of {', '.join(hoped)} hold if the trainer uses the manifest's dataset as it is")
+        if assumed:
+            notes.append(f"the counts of {', '.join(assumed)} hold if the trainer uses the manifest's dataset as it is")
     return survey, [*(f"group {name} has its own trainer, which reads its own data" for name in unknown), *notes]
 
 
@@ -70,18 +71,18 @@ def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -
         cause = "all groups have their own trainer, and their data are at other sites or are no dataset of fedjob"
         remedy = "to count them, name a dataset such as npz in spec.data.name; to divide it, set spec.data.partition"
         raise DataError(f"{job.metadata.name}: {cause}; {remedy}")
-    sites = federation_group(job.spec)
-    if sites and sites.name not in unknown_groups and (problem := data_at_sites(job)):
+    site_group = federation_group(job.spec)
+    if site_group and site_group.name not in unknown_groups and (problem := data_at_sites(job)):
         raise UsageError(problem)
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
-    done = run_module("fedjob_client._checks.shares", folder=home, task="reading the data", text=text)
-    if done.returncode != 0:
-        raise DataError(done.stderr)
+    process = run_module("fedjob_client._checks.shares", folder=home, task="reading the data", text=text)
+    if process.returncode != 0:
+        raise DataError(process.stderr)
     try:
-        survey = Survey.model_validate_json(done.stdout)
+        survey = Survey.model_validate_json(process.stdout)
     except ValidationError as error:
-        raise DataError(f"unexpected output while reading the data: {done.stdout[:200]!r}") from error
+        raise DataError(f"unexpected output while reading the data: {process.stdout[:200]!r}") from error
     return survey, unknown_groups
 
 
@@ -95,7 +96,8 @@ def survey_request(job: FederatedJob, *, is_hopeful: bool = False) -> tuple[Surv
     unknown_groups = {group.name for group in groups if group.trainer}
     if is_hopeful:
         unknown_groups -= {group.name for group in groups if _has_data_set(job, group)}
-    elif len(unknown_groups) == len(groups):  # then the manifest's data can only be meant for them
+    elif len(unknown_groups) == len(groups):
+        # All groups have a custom trainer, so a partition in the manifest can only be meant for those trainers.
         unknown_groups = {group.name for group in groups if not _is_divided(job, group)}
     clients = []
     for entry in accepted.status.layout:
@@ -129,13 +131,13 @@ def class_count(shares: Sequence[ClientShare]) -> int:
 def padded(share: ClientShare, classes: int) -> list[int]:
     """Return a client's examples of every class."""
     labels = share.labels or ()
-    return [*labels, *(0,) * (classes - len(labels))]
+    return list(labels) + [0] * (classes - len(labels))
 
 
 def label_distance(shares: Sequence[ClientShare]) -> float | None:
     """Return the mean total variation distance between the labels of a client and all labels, weighted by examples.
 
-    This is half the sum of the absolute differences of the shares of each class: 0 if all clients are alike.
+    This is half the sum of the absolute differences in the proportion of each class: 0 if all clients are alike.
     """
     if any(share.labels is None for share in shares):
         return None
@@ -145,12 +147,13 @@ def label_distance(shares: Sequence[ClientShare]) -> float | None:
     everything = sum(totals)
     if not everything:
         return None
-    apart = sum(
+    # A client with the pooled proportions would have total * size / everything examples of a class.
+    deviation = sum(
         abs(count - total * size / everything)
         for row, size in zip(rows, map(sum, rows), strict=True)
         for count, total in zip(row, totals, strict=True)
     )
-    return float(apart / 2 / everything)
+    return float(deviation / 2 / everything)
 
 
 def draw(survey: Survey, file: Path, *, title: str) -> None:
@@ -174,7 +177,8 @@ def draw(survey: Survey, file: Path, *, title: str) -> None:
     names = [share.name for share in shares]
     figure = Figure(figsize=(10, 1.8 + ROW_INCHES * len(shares)), layout="constrained")
     axes = figure.add_subplot(title=f"{title}: {len(shares)} clients, {sum(sizes)} examples", xlabel="examples")
-    axes.bar_label(axes.barh(names, sizes, color="none" if classes else "grey"), fmt="%d", padding=4)
+    bars = axes.barh(names, sizes, color="none" if classes else "grey")  # with classes, they only carry the totals
+    axes.bar_label(bars, fmt="%d", padding=4)
     colours = cycle(color_sequences["tab10" if classes <= 10 else "tab20"])
     for label, (widths, ends) in enumerate(zip(counts.T, counts.cumsum(axis=1).T, strict=True)):
         # Thick lines, because Matplotlib draws thousands of bars slowly.

@@ -2,7 +2,8 @@
 
 This package runs no model itself. It sends the inputs to the route ``/predict``: of a model server if the job has one
 on a cluster, and otherwise of a client process that it starts here for this purpose. Many inputs take several requests,
-whose replies are joined.
+whose replies are joined. A ``model`` is the number of a round, a file, or a file's content. Its *owner* is the client
+whose personal model it is, if any.
 """
 
 import json
@@ -36,11 +37,12 @@ from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.config import Device
 
 Send: TypeAlias = Callable[[dict[str, Any]], bytes]
+"""Sends one request, given its ``body`` or ``files``, and returns the reply."""
 Predicted: TypeAlias = tuple[dict[str, Any], dict[str, str]]
 """The answer of ``/predict``, and the classes as the sites spell them."""
 LOG_HAZARD_RATIO: Final = "logHazardRatio"
 """The ``scale`` of the outputs of a Cox model."""
-_OF_THE_CLIENT: Final = ("index", "data", "trainer", "trainer_path")
+_OWNER_SETTINGS: Final = ("index", "data", "trainer", "trainer_path")
 
 
 def prediction(
@@ -59,8 +61,10 @@ def prediction(
         raise UsageError(f"use {option('--model')} or {option('--checkpoint')}, not both")
     job = source.load()
     check_has_model(source, job)
-    if inputs.id_column is not None and (inputs.inputs is None or examples_kind(job) or job.status.survey is None):
-        raise UsageError("--id needs a table in --inputs, and a job with the dataset table; omit it")
+    if inputs.id_column is not None:
+        is_table_job = job.status.survey is not None and not examples_kind(job)
+        if inputs.inputs is None or not is_table_job:
+            raise UsageError("--id needs a table in --inputs, and a job with the dataset table; omit it")
     reply, names = _answer(source, job, inputs, which, code, model)
     if inputs.id_column is not None and "ids" not in reply:
         raise ResultError("the model server is too old for --id; add --checkpoint ROUND to predict on this machine")
@@ -76,9 +80,12 @@ def _answer(
         if inputs.are_samples:
             other = option("--text" if examples_kind(job) == TEXTS else "--image")
             raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
-        if job.spec.serve.replicas and which is None and model is None:
+        wants_default_model = which is None and model is None
+        if job.spec.serve.replicas and wants_default_model:
             return _predict_on_server(ClusterJob(source.cluster, source.name), job, inputs)
-    return _predict_here(source, job, inputs, choose_round(job, which) if model is None else model, code)
+    if model is None:
+        return _predict_here(source, job, inputs, choose_round(job, which), code)
+    return _predict_here(source, job, inputs, model, code)
 
 
 def _predict_here(
@@ -104,12 +111,12 @@ def _predict_here(
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=trainer_path)
         if owner is not None:  # that client's trainer, held-out examples and units
             of_owner = client_config(job, role=PodRole.CLIENT, index=owner.index, trainer_path=trainer_path)
-            config = config.model_copy(update={name: getattr(of_owner, name) for name in _OF_THE_CLIENT})
+            config = config.model_copy(update={name: getattr(of_owner, name) for name in _OWNER_SETTINGS})
         if config.trainer is not None and code is None:
             message = f"needs the code of {config.trainer}; set its folder with {option('--trainer-path')}"
-            cells = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None
-            if cells and cells.exists():
-                message += f" (it is in {cells})"
+            notebook_code = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None
+            if notebook_code and notebook_code.exists():
+                message += f" (it is in {notebook_code})"
             raise UsageError(f"{source.target} {message}")
         if isinstance(source, ClusterJob):  # this machine may lack the cluster's GPUs
             config = config.model_copy(update={"device": Device.AUTO})
@@ -127,7 +134,11 @@ def _model_file(source: Source, job: FederatedJob, model: int | Path | bytes, sc
     if isinstance(model, int) and isinstance(source, RunFolder):
         return source.checkpoint(job, model).resolve()
     with file_errors(file := scratch / "model.safetensors"):
-        file.write_bytes(source.model(job, model)[0] if isinstance(model, int) else model)
+        if isinstance(model, int):
+            content, _origin = source.model(job, model)
+        else:
+            content = model
+        file.write_bytes(content)
     return file
 
 
@@ -136,39 +147,46 @@ def _predict_on_server(source: ClusterJob, job: FederatedJob, inputs: Inputs) ->
     if not servers:
         hint = "wait for it, or download the model with `fedjob model pull`"
         raise ClusterError(f"job {source.name} has no server that is ready; {hint}")
-    reply = _prepared_requests(job, inputs)(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part))
+    ask = _prepared_requests(job, inputs)
+    reply = ask(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part))
     records: list[RoundRecord] = []
     if job.status.survey is not None:
-        with suppress(FedjobError):  # the aggregator of a finished job may be gone; then labels show as keys
+        with suppress(FedjobError):  # the aggregator of a finished job may be gone; then classes lack their spelling
             records = source.rounds(job, limit=1)
     return reply, _class_names(job, records)
 
 
 def _takes_files(job: FederatedJob) -> bool:
+    """Return whether the model knows the columns that it was trained on, and so can read a table's file itself."""
     return job.status.survey is not None or job.status.columns is not None
 
 
 def _prepared_requests(job: FederatedJob, inputs: Inputs) -> Callable[[Send], dict[str, Any]]:
     """Check the inputs, and return a function that gets their answer, in several requests if they are many."""
-    if examples_kind(job):
-        parts, shown = example_requests(job, inputs)
-        return lambda send: _ask(send, parts) | ({"inputs": shown} if shown else {})
+    if examples_kind(job):  # the data set images or texts
+        parts, input_names = example_requests(job, inputs)
+        names = {"inputs": input_names} if input_names else {}
+        return lambda send: _send_all(send, parts) | names
     content = inputs.content(takes_files=_takes_files(job))
     rows = content.get("body", {}).get("inputs")
     if inputs.images:
         pictures = picture_requests(content["files"].items(), MAX_JSON_BODY_BYTES // 2)
-        names = {"inputs": [*content["files"]]} if any(map(os.path.isdir, inputs.images)) else {}
-        return lambda send: _ask(send, pictures) | names
-    return partial(_ask, parts=json_requests(rows) if rows else iter([content]))
+        has_folder = any(map(os.path.isdir, inputs.images))  # then the user has to be told which files were read
+        names = {"inputs": [*content["files"]]} if has_folder else {}
+        return lambda send: _send_all(send, pictures) | names
+    parts = json_requests(rows) if rows else iter([content])
+    return partial(_send_all, parts=parts)
 
 
-def _ask(send: Send, parts: Iterator[dict[str, Any]]) -> dict[str, Any]:
+def _send_all(send: Send, parts: Iterator[dict[str, Any]]) -> dict[str, Any]:
+    """Send the requests one after another, and join the lists in their replies."""
     reply = _parsed(send(next(parts)))
     for part in parts:
         more = _parsed(send(part))
         if not more.get("outputs"):  # there are no further held-out examples
             break
-        if "files" in part and more.get("notes") == reply.get("notes"):
+        repeats_notes = "files" in part and more.get("notes") == reply.get("notes")
+        if repeats_notes:
             more.pop("notes", None)
         for name in more.keys() & {"outputs", "probabilities", "notes", "labels", "inputs", "ids"}:
             reply.setdefault(name, []).extend(more[name])
@@ -186,6 +204,7 @@ def _class_names(job: FederatedJob, records: list[RoundRecord]) -> dict[str, str
     """Return the classes as the sites spell them, by the model's output."""
     if survey := next((record.survey for record in records if record.survey), None):
         return class_names(survey.sites)
+    # The data set csv has columns but no survey. Its model outputs positions in the manifest's list of classes.
     classes = job.spec.data.parameters.get("classes") if job.spec.data and job.status.columns else None
     if not isinstance(classes, list):
         return {}
@@ -193,6 +212,6 @@ def _class_names(job: FederatedJob, records: list[RoundRecord]) -> dict[str, str
 
 
 def _class_name(listed: object) -> str:
-    if isinstance(listed, bool):  # YAML reads a bare yes or no so
+    if isinstance(listed, bool):  # YAML reads a bare yes or no as a boolean
         return "yes" if listed else "no"
     return str(listed)

@@ -2,6 +2,7 @@
 
 The seed fixes which rounds select each client, so the accountant can be run in advance. With the unit Record, the
 result also depends on a client's number of examples. Where those cannot be counted here, a few sizes are assumed.
+The *unit* is what the noise protects: one example (Record), or all data of a client (Client).
 """
 
 import math
@@ -93,6 +94,12 @@ class _Client(NamedTuple):
     """The rounds that select it, ascending."""
 
 
+class _Spending(NamedTuple):
+    epsilon: float
+    trainings: int
+    examples: int | None
+
+
 def forecast(job: FederatedJob, home: Path) -> Forecast | None:
     """Return the forecast of a job whose relative paths start at ``home``; ``None`` without differential privacy."""
     spec = job.spec
@@ -100,13 +107,15 @@ def forecast(job: FederatedJob, home: Path) -> Forecast | None:
     if settings is None:
         return None
     selected = _selections(job)
-    known = [_Client(None, rounds) for rounds in selected.values()]
-    others: set[Sequence[int]] = set()
+    known = [_Client(examples=None, rounds=rounds) for rounds in selected.values()]
+    uncounted_selections: set[Sequence[int]] = set()
     if settings.unit is PrivacyUnit.RECORD:
         examples = _examples(job, home)
         known = [_Client(examples[index], rounds) for index, rounds in selected.items() if index in examples]
-        others = {rounds for index, rounds in selected.items() if index not in examples}
-    assumed = ([_Client(count, rounds) for rounds in others] for count in ASSUMED_EXAMPLES if others)
+        uncounted_selections = {rounds for index, rounds in selected.items() if index not in examples}
+    assumed: list[list[_Client]] = []
+    if uncounted_selections:
+        assumed = [[_Client(count, rounds) for rounds in uncounted_selections] for count in ASSUMED_EXAMPLES]
     return Forecast(
         unit=settings.unit,
         delta=settings.delta,
@@ -146,22 +155,25 @@ def _selections(job: FederatedJob) -> Mapping[int, Sequence[int]]:
 
 
 def _examples(job: FederatedJob, home: Path) -> dict[int, int]:
-    """Return the training examples of the clients whose data are here. A member may have others."""
+    """Return the training examples of the clients whose data are here. An external client may have other data."""
     groups = wanted_clients(with_layout(job))
     here = {index for index, group in groups.items() if group.external is None}
+    if not here:
+        return {}
     try:
-        shares = count_examples(job, home)[0].clients if here else ()
+        survey, _ = count_examples(job, home)
     except DataError:  # the data may be on a cluster
         return {}
-    return {share.index: share.examples for share in shares if share.index in here}
+    return {share.index: share.examples for share in survey.clients if share.index in here}
 
 
 def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_Client]) -> Outlook:
+    """Run the accountant for each client. A training has ``steps`` noisy steps, on a fraction ``rate`` of its data."""
     noise = settings.noise_multiplier
     delta = settings.delta
     budget = settings.max_epsilon
     spendings = []
-    end = spec.rounds
+    last_round = spec.rounds
     needed = 0.0
     for examples, rounds in dict.fromkeys(clients):
         if examples is None:  # the whole update counts, once in a round
@@ -169,14 +181,19 @@ def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_
             steps = 1
         else:
             rate, steps = record_steps(examples, spec.training.batch_size, spec.training.epochs)
-        spendings.append((spent(rate, noise, len(rounds) * steps, delta), len(rounds), examples))
+        trainings = len(rounds)
+        epsilon = spent(rate, noise, trainings * steps, delta)
+        spendings.append(_Spending(epsilon, trainings, examples))
         # The job ends once any client lacks the budget for another round, even if no later round selects it.
-        reserved = (len(rounds) + (rounds[-1] < spec.rounds)) * steps
-        if spent(rate, noise, reserved, delta) > budget:
+        spare_trainings = 1 if rounds[-1] < spec.rounds else 0
+        reserved_steps = (trainings + spare_trainings) * steps
+        if spent(rate, noise, reserved_steps, delta) > budget:
             allowed = trainings_within(rate, noise, steps, delta, budget)
-            end = min(end, rounds[allowed - 1] if allowed else rounds[0] - 1)
-        if not needed or (math.isfinite(needed) and spent(rate, needed, reserved, delta) > budget):
-            needed = noise_for(rate, reserved, delta, budget)
-    epsilon, trainings, examples = max(spendings, key=lambda spending: spending[:2])
+            last_affordable_round = rounds[allowed - 1] if allowed else rounds[0] - 1
+            last_round = min(last_round, last_affordable_round)
+        # Search again only if the noise so far is too little for this client. Infinity means that none is enough.
+        if not needed or (math.isfinite(needed) and spent(rate, needed, reserved_steps, delta) > budget):
+            needed = noise_for(rate, reserved_steps, delta, budget)
+    epsilon, trainings, examples = max(spendings, key=lambda spending: (spending.epsilon, spending.trainings))
     least = needed if math.isfinite(needed) else None
-    return Outlook(examples=examples, trainings=trainings, epsilon=epsilon, rounds=end, needed_noise=least)
+    return Outlook(examples=examples, trainings=trainings, epsilon=epsilon, rounds=last_round, needed_noise=least)

@@ -1,7 +1,8 @@
 """Describe the progress of a job in words and figures, for `fedjob run`, `watch` and notebooks.
 
 The functions are pure. Those that take ``before`` compare the job's status with the one that was shown last, so that
-each event is printed once.
+each event is printed once. A *member* is an external client, which another organisation runs. A *host* is a process
+with several clients.
 """
 
 import statistics
@@ -24,7 +25,7 @@ from fedjob_protocol._codes.reasons import ROUTINE, Reason
 LARGE: Final = 1e6
 """Metrics from this value on are shown with an exponent."""
 SLOW: Final = 3.0
-"""A round is slow from this multiple of the usual time, and `SLOW_SECONDS`."""
+"""A round is slow once it has taken this multiple of the usual time, and at least `SLOW_SECONDS`."""
 SLOW_SECONDS: Final = 10.0
 MAX_NAMED_MEMBERS: Final = 20
 MAX_LOST_LINES: Final = 5
@@ -70,13 +71,15 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     if is_unusual and _has_news(job, before):
         lines.append(f"{status.phase}: {status.message}")
         lines += _resume_notes(status)
-    lines += _lost(job, sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices)))
+    newly_lost = set(status.clients.lost_indices) - set(before.clients.lost_indices)
+    lines += _lost(job, sorted(newly_lost))
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
         for row in committed_rows(job, before)
         if row.evaluation_problem
     ]
     leader = status.aggregator
+    # Each start of an aggregator has a new boot id.
     previous_boot = before.aggregator.boot_id if before.aggregator else None
     if leader and leader.boot_id not in (None, previous_boot) and status.start_time is not None:
         lines.append(f"{leader.leader} is the leader now")
@@ -94,7 +97,7 @@ def _has_news(job: FederatedJob, before: FederatedJobStatus) -> bool:
     has_new_problem = not _client_problems(status).issubset(_client_problems(before))
     has_changed = has_new_state or has_new_problem
     has_new_message = status.message != before.message
-    awaits_listing = NOT_LISTED in (status.message or "")
+    awaits_listing = NOT_LISTED in (status.message or "")  # the aggregator has yet to say who is registered
     if status.reason == Reason.AWAITING_APPROVAL:
         return has_changed or has_new_message
     if status.phase is Phase.STARTING and _has_few_members(job):
@@ -104,7 +107,8 @@ def _has_news(job: FederatedJob, before: FederatedJobStatus) -> bool:
 
 def _resume_notes(status: FederatedJobStatus) -> list[str]:
     """Return a note if a local run waits for something that will not come by itself."""
-    if status.images is not None:
+    is_on_cluster = status.images is not None
+    if is_on_cluster:
         return []
     if status.phase is Phase.WAITING_FOR_CLIENTS and "(given up)" in (status.message or ""):
         return ["note: to start the clients that are given up again, interrupt the run and resume it"]
@@ -115,7 +119,9 @@ def _resume_notes(status: FederatedJobStatus) -> list[str]:
 
 def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
     """Return a line for each lost client, or one for all if they are many, like those of a host."""
-    sites = {index: name for index in clients if job.status.federation and (name := member_name(job, index))}
+    sites: dict[int, str] = {}
+    if job.status.federation:  # its clients are known by the names of their sites
+        sites = {index: name for index in clients if (name := member_name(job, index))}
     lines = [f"{shortened([*sites.values()], MAX_NAMED_MEMBERS)}: not connected to the job"] if sites else []
     clients = [index for index in clients if index not in sites]
     if len(clients) <= MAX_LOST_LINES:
@@ -126,9 +132,13 @@ def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
 def index_ranges(indices: Sequence[int]) -> str:
     """Format ascending indices in a short line, such as ``3, 4, 250 to 499``."""
     parts: list[str] = []
+    # Consecutive indices have the same difference between index and position.
     for _, pairs in groupby(enumerate(indices), key=lambda pair: pair[1] - pair[0]):
         run = [index for _, index in pairs]
-        parts += [f"{run[0]} to {run[-1]}"] if len(run) > MAX_LOST_LINES else map(str, run)
+        if len(run) > MAX_LOST_LINES:
+            parts.append(f"{run[0]} to {run[-1]}")
+        else:
+            parts += map(str, run)
     return shortened(parts, MAX_RANGES)
 
 
@@ -146,9 +156,9 @@ def _findings(status: FederatedJobStatus) -> list[str]:
 
 
 def _has_few_members(job: FederatedJob) -> bool:
-    """Return whether the job has few enough external clients to print a line for each one that joins."""
-    outside = [group.external.min_clients for group in job.spec.client_groups if group.external]
-    return job.status.federation is None and 0 < sum(outside) <= MAX_NAMED_MEMBERS
+    """Return whether the job has few enough members to print a line for each one that joins."""
+    members = sum(group.external.min_clients for group in job.spec.client_groups if group.external)
+    return job.status.federation is None and 0 < members <= MAX_NAMED_MEMBERS
 
 
 def _client_problems(status: FederatedJobStatus) -> set[str]:
@@ -156,7 +166,12 @@ def _client_problems(status: FederatedJobStatus) -> set[str]:
     parts = (status.message or "").split("; ")
     sites = (f"{name}: " for name in status.federation.names) if status.federation else ()
     subjects = ("client ", "the host of ", *sites)
-    return {part for part in parts if part.startswith(subjects) and part.partition(": ")[2] not in ORDINARY}
+    problems = set()
+    for part in parts:  # such as "client 3: starting"
+        _subject, _, state = part.partition(": ")
+        if part.startswith(subjects) and state not in ORDINARY:
+            problems.add(part)
+    return problems
 
 
 def committed_rows(job: FederatedJob, before: FederatedJobStatus) -> list[RecentRound]:
@@ -166,8 +181,10 @@ def committed_rows(job: FederatedJob, before: FederatedJobStatus) -> list[Recent
 
 def usual_seconds(status: FederatedJobStatus) -> float | None:
     """Return the median duration of the last rounds, without the first one, in which programs warm up."""
-    known = [row.duration_seconds for row in status.recent_rounds if row.number > 0 and row.duration_seconds]
-    return statistics.median(known[1:] or known) if known else None
+    durations = [row.duration_seconds for row in status.recent_rounds if row.number > 0 and row.duration_seconds]
+    if len(durations) > 1:
+        durations = durations[1:]
+    return statistics.median(durations) if durations else None
 
 
 def slow_round(status: FederatedJobStatus, now: datetime) -> str | None:
@@ -177,7 +194,8 @@ def slow_round(status: FederatedJobStatus, now: datetime) -> str | None:
     if current is None or current.state is not IntentState.OPEN or current.started_at is None:
         return None
     spent = (now - current.started_at).total_seconds()
-    if spent < (SLOW_WITHOUT_HISTORY if usual is None else max(SLOW_SECONDS, SLOW * usual)):
+    threshold = SLOW_WITHOUT_HISTORY if usual is None else max(SLOW_SECONDS, SLOW * usual)
+    if spent < threshold:
         return None
     compared = "" if usual is None else f", where the last rounds took {usual:.3g} s"
     deadline = f"; its deadline is {current.deadline:%H:%M:%S} UTC" if current.deadline else ""

@@ -1,6 +1,8 @@
 """Choose the next step that `fedjob describe` suggests, from the reason and the message in a job's status.
 
-One reason can have several repairs, which only the words of Kubernetes tell apart.
+One reason can have several repairs, which only the words of Kubernetes tell apart. So the tables below map regular
+expressions to remedies: the first match wins, and its groups fill ``{0}``, ``{1}`` and so on. A *host* is a process
+with several clients.
 """
 
 import re
@@ -28,8 +30,8 @@ _CONSEQUENCES: Final = frozenset(
     }
 )
 """Reasons whose message may name the reason of a pod."""
-_OF_PODS: Final = ACTIONABLE | {Reason.WAITING_FOR_CONTAINER, Reason.TRANSFER_FAILED}
-_CAUSE: Final = re.compile(rf": ({'|'.join(sorted(_OF_PODS))}): ")
+_POD_REASONS: Final = ACTIONABLE | {Reason.WAITING_FOR_CONTAINER, Reason.TRANSFER_FAILED}
+_CAUSE: Final = re.compile(rf": ({'|'.join(sorted(_POD_REASONS))}): ")
 _REFUSALS: Final = {
     r'serviceaccount "(\S+)" not found': (
         "Create the ServiceAccount {0}, or correct `template.spec.serviceAccountName`."
@@ -147,7 +149,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         ),
     },
 }
-_OF_SITES: Final = "An external client logs at its site: check the address, the token and the certificate there."
+_CHECK_AT_SITE: Final = "An external client logs at its site: check the address, the token and the certificate there."
 _NO_FILE: Final = re.compile(r"(?:^| )([^\s:]+): there is no such file")
 _NEVER_SERVED: Final = re.compile(r"(?:Crashed|Terminated): |(?::| is) starting")
 
@@ -167,22 +169,24 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         return ""
     remedy = _matching_remedy(cause, message, target)
     if cause is Reason.WAITING_FOR_CLIENTS and has_external(job):
-        remedy = f"{remedy} {_OF_SITES}"
+        remedy = f"{remedy} {_CHECK_AT_SITE}"
     if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
         remedy = scheduling_remedy(cause, message).replace("NAME", target)
-    remedy = export_of(job).remedies.get(cause, remedy)
+    remedy = export_of(job).remedies.get(cause, remedy)  # the job's workload may have better advice
     is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
     if not remedy or not is_on_cluster:
         return remedy
     if cause is Reason.DATA_ERROR and (absent := _NO_FILE.search(message)):
         remedy = f"Mount a volume with {absent[1]} in `template`, or correct `data.path`."
-    if status.start_time is None and _NEVER_SERVED.search(message) and _replaces_command(job):
+    has_started = status.start_time is not None
+    if not has_started and _NEVER_SERVED.search(message) and _replaces_command(job):
         remedy += " Check that `command` and `args` in `template` start fedjob's program."
-    if is_finished(status):
+    if is_finished(status):  # --replace is only suggested if there is no model to lose
         return remedy if status.model else f"{remedy} Then submit the job again, with `--replace`."
-    if "`template" in remedy and status.phase in (Phase.PENDING, Phase.SUSPENDED):
+    changes_pod_template = "`template" in remedy
+    if changes_pod_template and status.phase in (Phase.PENDING, Phase.SUSPENDED):
         return f"{remedy} To change the pods, apply the manifest again."
-    if "`template" in remedy:
+    if changes_pod_template:
         return f"{remedy} To change the pods: `fedjob stop {target}`, apply the manifest, `fedjob resume {target}`."
     if "(given up)" in message:
         return f"{remedy} To try lost clients again: `fedjob stop {target}`, then `fedjob resume {target}`."
@@ -199,8 +203,10 @@ def _matching_remedy(cause: Reason, message: str, target: str) -> str:
 
 def _replaces_command(job: FederatedJob) -> bool:
     templates = (job.spec.aggregator.template, *(group.template for group in job.spec.client_groups))
-    return any(
-        container.get("name") in ("client", "aggregator") and container.keys() & {"command", "args"}
-        for template in templates
-        for container in entries(as_object(as_object(template).get("spec")).get("containers"))
-    )
+    for template in templates:
+        pod_spec = as_object(as_object(template).get("spec"))
+        for container in entries(pod_spec.get("containers")):
+            is_ours = container.get("name") in ("client", "aggregator")
+            if is_ours and container.keys() & {"command", "args"}:
+                return True
+    return False

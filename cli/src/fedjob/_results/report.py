@@ -21,7 +21,8 @@ def read_report(source: Source) -> Report:
     status = job.status
     name = job.metadata.name
     if status.phase is not Phase.COMPLETE or status.model is None:
-        state = status.phase if status.phase in TERMINAL or source.is_running() else "Interrupted"
+        is_interrupted = status.phase not in TERMINAL and not source.is_running()
+        state = "Interrupted" if is_interrupted else status.phase
         why = f" ({status.message})" if status.phase is Phase.FAILED else ""
         raise ResultError(f"job {name} has no results: it is {state}{why}; see fedjob describe {source.target}")
     records = source.rounds(job)[: status.model.round + 1]
@@ -29,6 +30,6 @@ def read_report(source: Source) -> Report:
         raise ResultError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
     final = resulting_model(job) or status.model
     model = None
-    if records[0].survey:
+    if records[0].survey:  # the report looks into the model only if round 0 has summarised the sites' data
         model, _, _ = read_model(source, job, final.round, final.digest)
     return report_of(JobResults.of(job, records, model))

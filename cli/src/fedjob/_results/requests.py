@@ -29,7 +29,9 @@ Requests: TypeAlias = Iterator[dict[str, Any]]
 EXAMPLES: Final = 32
 """The most images or texts to classify in one request."""
 CONTINUATIONS: Final = 1
+"""The most texts to continue in one request."""
 FORM_BYTES: Final = 16 << 20
+"""The most bytes of images in one request."""
 
 
 def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[Any]]:
@@ -51,13 +53,15 @@ def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[
     if file and inputs.texts:
         raise UsageError(f"use {option('--inputs')} or {option('--text')}, not both")
     batch_size = CONTINUATIONS if job_traits(job).generates_text else EXAMPLES
-    if inputs.are_samples:
+    if inputs.are_samples:  # the client takes its own held-out examples
         starts = range(0, max(inputs.samples, 1), batch_size)
-        return ({"body": {"samples": min(batch_size, inputs.samples - start), "start": start}} for start in starts), []
+        requests = ({"body": {"samples": min(batch_size, inputs.samples - start), "start": start}} for start in starts)
+        return requests, []
     if takes_images:
         paths = [*picture_files(inputs.images)]
         for path in paths:  # before the model is loaded
-            if isinstance(path, Path) and str(path) != "-" and not path.exists():
+            is_stdin = str(path) == "-"
+            if isinstance(path, Path) and not is_stdin and not path.exists():
                 raise UsageError(f"{path}: there is no such file or folder")
         names = [printable(str(path)) for path in paths]
         return picture_requests(zip(names, map(read_input, paths), strict=True), FORM_BYTES), names
@@ -68,8 +72,8 @@ def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[
 def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
     """Let the client program read a file, as it reads those of the sites."""
     raw = read_input(path, MAX_TABLE_BYTES)
-    parameters = server_config(job, digest=sha256_of(b"")).data.parameters
-    with suppress(ValueError):
+    parameters = server_config(job, digest=sha256_of(b"")).data.parameters  # any digest will do for these
+    with suppress(ValueError):  # a JSON list needs no client program
         if raw.lstrip().startswith(b"[") and (listed := json.loads(raw)):
             return list(listed)
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
@@ -89,7 +93,8 @@ def picture_requests(files: Iterable[tuple[str, bytes]], most_bytes: int) -> Req
     for name, content in files:
         size = len(content) + sum(map(len, form.values()))
         is_full = len(form) == EXAMPLES or size > most_bytes
-        if form and (is_full or name in form):
+        is_repeated = name in form
+        if form and (is_full or is_repeated):
             yield {"files": form}
             form = {}
         form[name] = content
@@ -98,11 +103,13 @@ def picture_requests(files: Iterable[tuple[str, bytes]], most_bytes: int) -> Req
 
 def json_requests(rows: Sequence[Any], most: int | None = None) -> Requests:
     """Yield bodies with at most ``most`` inputs."""
-    start = size = 0
+    start = 0
+    size = 0
     for number, row in enumerate(rows):
         length = len(json.dumps(row)) + len(", ")
         is_too_large = size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }')
-        if size and (number - start == most or is_too_large):
+        pending_rows = number - start
+        if pending_rows and (pending_rows == most or is_too_large):
             yield {"body": {"inputs": rows[start:number]}}
             start = number
             size = 0

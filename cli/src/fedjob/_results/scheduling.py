@@ -3,6 +3,7 @@
 The message counts the nodes by the first filter that refused each. Nodes that a late filter refused have passed the
 earlier ones, so the late cause matters, and the taint of a control plane does not. Selectors and the place of a volume
 only rule out nodes where the pod does not belong, so they come after the causes on the remaining nodes.
+`_REMEDIES` has its patterns in that order, and the first match wins.
 """
 
 import re
@@ -10,7 +11,7 @@ from typing import Final
 
 from fedjob_protocol._codes.reasons import Reason
 
-_PINNED: Final = (
+_TIED_BY_VOLUME: Final = (
     r"volume node affinity|PersistentVolume's node|no available volume zone|plugin\(s\) \[[^]]*VolumeBinding"
 )
 _CORDONED: Final = r"were unschedulable"
@@ -38,10 +39,10 @@ _REMEDIES: Final = {
     ),
     r"Insufficient|Too many pods": "Lower the requests in `template` or `gpus`, or add nodes.",
     r"free ports": "Remove `hostPort` from `template`, or add nodes.",
-    rf"(?=.*(?:{_PINNED})).*{_CORDONED}": (
+    rf"(?=.*(?:{_TIED_BY_VOLUME})).*{_CORDONED}": (
         f"The pod's volume ties it to a node, and a node is cordoned or drained. Open that node again: {_UNCORDON}."
     ),
-    _PINNED: (
+    _TIED_BY_VOLUME: (
         "The pod's volume ties it to a node that does not take it. Bring that node back if it is down, or allow the "
         "pod there with `nodeSelector`, `affinity` or `tolerations` in `template`."
     ),

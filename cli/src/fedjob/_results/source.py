@@ -27,5 +27,7 @@ def passive(source: Source) -> Source:
 
 
 def results_of(target: str, cluster: Cluster | None) -> Source:
-    """Return the source of a job's results, which may be the kept claim of a deleted job."""
-    return source_of(target if cluster is None else serving_job(cluster, target), cluster)
+    """Return the source of a job's results, which may be the volume that a deleted job has left."""
+    if cluster is not None:
+        target = serving_job(cluster, target)
+    return source_of(target, cluster)

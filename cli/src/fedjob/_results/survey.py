@@ -1,7 +1,8 @@
 """Describe a survey as lines for `fedjob survey`, and as records for `Job.survey`.
 
 The survey is the summary of its data that each site sends before round 1, with the differences that were found between
-the sites. Its `Design` says how the job reads them.
+the sites. Its `Design` says how the job reads them. With differential privacy its *basis* is the manifest, so it has no
+figures but the numbers of rows. `BySite` has each site's summary of one column, and *levels* are a column's categories.
 """
 
 from collections.abc import Iterator
@@ -40,8 +41,11 @@ def contents(survey: TableSurvey) -> Iterator[str]:
     for site in survey.sites:
         use = "analysed rows" if site.summary.design.has_formula else f"training rows, {site.summary.held_out} held out"
         yield f"site {site.name}: {site.summary.rows} {use}"
-    yield from (f"label {_column(label)}" for label in _labels(survey))
-    yield from (f"column {_column(column)}" for column in by_column(survey.sites).values() if not is_left_out(column))
+    for label in _labels(survey):
+        yield f"label {_column(label)}"
+    for column in by_column(survey.sites).values():
+        if not is_left_out(column):
+            yield f"column {_column(column)}"
 
 
 def _example_contents(survey: TableSurvey) -> Iterator[str]:
@@ -66,7 +70,7 @@ def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
         counts = {site.name: getattr(site.summary, field) for site in survey.sites}
         rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
         if survey.basis is Basis.MANIFEST:
-            return rows
+            return rows  # only the first count is known
     for column in (*_labels(survey), *by_column(survey.sites).values()):
         if not is_left_out(column):
             cells = {site: _content({site: part}) for site, part in column.items()}
@@ -85,17 +89,18 @@ def _column(column: BySite) -> str:
 
 
 def _content(column: BySite) -> str:
-    parts = column.values()
+    """Describe a column by its categories, or by the mean and standard deviation of its numbers."""
+    summaries = column.values()
     if has_levels(column):
-        values = [spelling(column, key) for key in in_order(level_rows(parts))]
-        if any(part.has_unknown for part in parts):
+        values = [spelling(column, key) for key in in_order(level_rows(summaries))]
+        if any(summary.has_unknown for summary in summaries):
             values.append("rare values")
         content = shortened(values, 8)
-    elif any(part.counted for part in parts):
-        mean, deviation = spread(parts, is_sample=True)
+    elif any(summary.counted for summary in summaries):
+        mean, deviation = spread(summaries, is_sample=True)
         content = f"mean {mean:.4g}, standard deviation {deviation:.3g}"
     else:
         content = "too few numbers to describe"
-    if any(part.missing for part in parts):
+    if any(summary.missing for summary in summaries):
         content += "; has gaps"
     return content

@@ -24,7 +24,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_CLIENTS: Final = 50
-"""Limit of the clients with curves of their own, the first by index. A sample of others in each round would add up."""
+"""Only clients below this index get curves. A limit per round would not bound them, as the participants change."""
 LOOK_SECONDS: Final = 1.0
 """Polling interval for new rounds."""
 MAX_PARAMETER: Final = 500
@@ -46,6 +46,7 @@ class EventFile:
 
         self.destination = str(folder)
         self._storage = _Storage()
+        # tensorboardX hands every path that begins with "fedjob:" to our storage.
         record_writer.register_writer_factory("fedjob", self._storage)
         with file_errors(Path("/dev/shm"), exit_code=EXIT_USAGE):  # noqa: S108 - the semaphores of the writer's queue
             self._writer = SummaryWriter(f"fedjob:{folder}", max_queue=1000, filename_suffix=f".{os.getpid()}")
@@ -56,7 +57,7 @@ class EventFile:
             for tag, value in scalars(record):
                 self._writer.add_scalar(tag, value, record.round, record.committed_at.timestamp())
         if self._storage.problem:
-            self.finish()
+            self.finish()  # closes the file, and raises
 
     def finish(self, _job: FederatedJob | None = None, _model: Path | None = None) -> None:
         """Write the remaining events, and close the file."""
@@ -66,21 +67,25 @@ class EventFile:
 
 
 class _Storage:
-    """The file of a `SummaryWriter`. An error is kept: raised, it would end the writer's thread and block its queue."""
+    """The file of a `SummaryWriter`. tensorboardX calls these methods.
+
+    A write error is stored in `problem`. Raising it would end the writer's thread, and its queue would then block.
+    """
 
     problem: str | None = None
 
     def directory_check(self, url: str) -> None:
-        Path(url.partition(":")[2]).mkdir(parents=True, exist_ok=True)
+        _path_of(url).mkdir(parents=True, exist_ok=True)
 
     def open(self, url: str) -> "_Storage":
-        self._file = Path(url.partition(":")[2]).absolute().open("wb", buffering=0)
+        self._file = _path_of(url).absolute().open("wb", buffering=0)
         return self
 
     def write(self, data: bytes) -> None:
         try:
             while data and not self.problem:
-                data = data[self._file.write(data) :]
+                written = self._file.write(data)  # an unbuffered file may take only a part
+                data = data[written:]
         except OSError as error:
             self.problem = f"{self._file.name} cannot be written: {error.strerror or error}"
 
@@ -90,6 +95,11 @@ class _Storage:
     def close(self) -> None:
         with file_errors(Path(self._file.name)):
             self._file.close()
+
+
+def _path_of(url: str) -> Path:
+    _scheme, _, path = url.partition(":")
+    return Path(path)
 
 
 class MlflowRun:
@@ -109,7 +119,7 @@ class MlflowRun:
         self._client: Any = None
         self._run = ""
 
-    def _probe(self) -> None:
+    def _check_server(self) -> None:
         """Raise soon if the server is gone. MLflow's client retries for minutes, which only suits a slow server."""
         from mlflow import get_tracking_uri  # noqa: PLC0415 - optional
         from mlflow.utils.credentials import get_default_host_creds  # noqa: PLC0415 - optional
@@ -118,6 +128,7 @@ class MlflowRun:
         uri = self._uri or get_tracking_uri()
         if uri.startswith(("http://", "https://")):
             limits = {"max_retries": 2, "timeout": 10}
+            # The user's environment variables take precedence.
             unset = {
                 key: value for key, value in limits.items() if f"MLFLOW_HTTP_REQUEST_{key.upper()}" not in os.environ
             }
@@ -168,14 +179,14 @@ class MlflowRun:
                 warn(
                     f"fedjob: {self.destination} did not store the model: {_reason(error)}; upload it with `{command}`"
                 )
-                self._probe()
+                self._check_server()
             self._client.set_terminated(self._run, ended)
 
     @contextmanager
     def _in_run(self) -> Iterator[None]:
         """Create the run if there is none, and convert any error of the library, which has no common class for them."""
         try:
-            self._probe()
+            self._check_server()
             if self._client is None:
                 self._start()
             yield
@@ -242,7 +253,7 @@ class Tracking:
     def __init__(self, folder: RunFolder, trackers: Iterable[Tracker]) -> None:
         self._folder = folder
         self._trackers = list(trackers)
-        self._known = 1  # the initial model has no metrics
+        self._next_round = 1  # the initial model has no metrics
         self._has_ended = Flag()
         self._is_abandoned = Flag()
         self._thread = observed_thread(self._run)
@@ -267,6 +278,7 @@ class Tracking:
             warn(f"fedjob: {problem}; get them from {self._folder.path} with `fedjob rounds` and `fedjob model pull`")
 
     def _is_busy_after(self, seconds: float) -> bool:
+        """Tell the thread that the job has ended, wait for it up to ``seconds``, and return whether it still works."""
         self._has_ended.set()
         if self._thread.is_alive() and not self._is_abandoned.is_set():
             self._thread.join(seconds)
@@ -277,22 +289,22 @@ class Tracking:
 
     def _run(self) -> None:
         while not self._has_ended.wait(LOOK_SECONDS):
-            self._pass_on()
-        self._pass_on()
+            self._send_new_rounds()
+        self._send_new_rounds()
         job = self._folder.load()
         model = None
         if kept := job.status.best or job.status.model:
             with suppress(FedjobError):  # it was deleted
                 model = self._folder.checkpoint(job, kept.round)
-        self._each(lambda tracker: tracker.finish(job, model))
+        self._for_each_tracker(lambda tracker: tracker.finish(job, model))
 
-    def _pass_on(self) -> None:
-        with suppress(FedjobError):  # the folder is read again
-            if records := self._folder.rounds(self._folder.load(), self._known):
-                self._known += len(records)
-                self._each(lambda tracker: tracker.add(records))
+    def _send_new_rounds(self) -> None:
+        with suppress(FedjobError):  # the next poll tries again
+            if records := self._folder.rounds(self._folder.load(), self._next_round):
+                self._next_round += len(records)
+                self._for_each_tracker(lambda tracker: tracker.add(records))
 
-    def _each(self, call: Callable[[Tracker], None]) -> None:
+    def _for_each_tracker(self, call: Callable[[Tracker], None]) -> None:
         for tracker in list(self._trackers):
             try:
                 call(tracker)
@@ -304,7 +316,8 @@ class Tracking:
 
 def _mlflow_name(name: str) -> str:
     """Return a name with the characters that MLflow allows: ``a[0].b`` becomes ``a.0.b``."""
-    return re.sub(r"[^\w\-. :/]", "_", re.sub(r"\[(\d+)\]", r".\1", name), flags=re.ASCII)
+    without_brackets = re.sub(r"\[(\d+)\]", r".\1", name)
+    return re.sub(r"[^\w\-. :/]", "_", without_brackets, flags=re.ASCII)
 
 
 def scalars(record: RoundRecord) -> Iterator[tuple[str, float]]:

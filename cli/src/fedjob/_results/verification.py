@@ -41,19 +41,20 @@ def verification(source: Source) -> Verification:
     """Check the rounds of a job, and the models that it keeps."""
     job = source.load()
     status = job.status
-    # A running job replaces its models.
-    kept = sorted({item.round for item in (status.model, status.best) if item}) if is_finished(status) else []
+    kept_rounds: list[int] = []
+    if is_finished(status):  # a running job may replace a model while it is checked
+        kept_rounds = sorted({model.round for model in (status.model, status.best) if model})
     try:
         records = source.rounds(job)
-        damaged = _damaged(source, job, [record for record in records if record.round in kept])
-        problems = [*broken_links(records), *dict.fromkeys(_wrong_ends(records, status)), *damaged]
+        damaged = _damaged(source, job, [record for record in records if record.round in kept_rounds])
+        problems = [*broken_links(records), *dict.fromkeys(_status_mismatches(records, status)), *damaged]
     except FedjobError as error:
         records = []
-        kept = []
+        kept_rounds = []
         problems = [_problem(error, "its rounds")]
     last = records[-1].digest if records else None
     return Verification(
-        job=job.metadata.name, rounds=len(records) - 1, digest=last, models=tuple(kept), problems=tuple(problems)
+        job=job.metadata.name, rounds=len(records) - 1, digest=last, models=tuple(kept_rounds), problems=tuple(problems)
     )
 
 
@@ -66,12 +67,13 @@ def broken_links(records: Sequence[RoundRecord]) -> Iterator[str]:
             return
         if record.parent != digests.get(expected - 1):
             yield f"round {expected} does not descend from the model of round {expected - 1}"
+        # A round has a base if it started from an earlier model than its parent, as after a divergence.
         if record.base is not None and record.base.digest != digests.get(record.base.round):
             yield f"round {expected} started from a model that round {record.base.round} did not commit"
         digests[expected] = record.digest
 
 
-def _wrong_ends(records: Sequence[RoundRecord], status: FederatedJobStatus) -> Iterator[str]:
+def _status_mismatches(records: Sequence[RoundRecord], status: FederatedJobStatus) -> Iterator[str]:
     """Yield the models in the status that the log does not have; twice if the last model is also the best."""
     for model in (status.model, status.best):
         if model and model.round >= len(records):

@@ -2,6 +2,9 @@
 
 The command calls both functions at the start. The service holds the rounds of one job and its folder; the application
 adds the routes and the checks of credentials.
+
+A *member* is a client that registers itself. A *replica* is one of several aggregators of a job, whose *follower*
+copies the leader's rounds. With ``sessions``, a *desk* takes requests to start a training.
 """
 
 import os
@@ -117,11 +120,11 @@ def create_service(
         token = None if key is None else credential(key, AGGREGATOR)
         follower = Follower(store, writer, registrations, name=name, token=token, authority=settings.authority)
         replica = Replica(store, follower, name=name, boot_id=boot_id)
-    area = StagingArea(store.staging_folder, settings.staging_bytes)
+    staging = StagingArea(store.staging_folder, settings.staging_bytes)
     return Service(
         store,
         writer,
-        UploadReceiver(area, kernels, max_uploads=settings.max_uploads, idle_seconds=settings.idle_seconds),
+        UploadReceiver(staging, kernels, max_uploads=settings.max_uploads, idle_seconds=settings.idle_seconds),
         boot_id=boot_id,
         wall_clock=wall_clock,
         registrations=registrations,
@@ -137,16 +140,18 @@ def create_app(settings: Settings, service: Service) -> Application:
         desk = TrainingDesk(
             service.registrations, least_clients=settings.session_clients, places=settings.session_places
         )
+    # People use an aggregator directly if it has no operator, or if it takes their requests for training.
     is_for_people = settings.token is None or settings.sessions
-    routers = [  # those with the most requests first
-        *([member_routes(service, desk)] if settings.groups else []),
-        query_routes(service),
-        v1_routes(service),
-        clients_routes(service),
-        health_routes(service),
-        *([page_routes(service, desk)] if is_for_people else []),
-        *([roster_routes(service)] if settings.groups and not is_for_people else []),
-        *([] if desk is None else [training_routes(desk)]),
-    ]
+    accepts_members = bool(settings.groups)
+    routers = []  # those with the most requests first
+    if accepts_members:
+        routers.append(member_routes(service, desk))
+    routers += [query_routes(service), v1_routes(service), clients_routes(service), health_routes(service)]
+    if is_for_people:
+        routers.append(page_routes(service, desk))
+    elif accepts_members:
+        routers.append(roster_routes(service))
+    if desk is not None:
+        routers.append(training_routes(desk))
     access = Access(settings.token, settings.key, service.registrations.admitted_index, service.registrations.index_of)
     return Application("FederatedJob aggregator", routers, access.check, is_documented=is_for_people)

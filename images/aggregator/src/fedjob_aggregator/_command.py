@@ -66,7 +66,8 @@ def run(*, options: Settings = Settings()) -> None:
     """
     log_to_stderr(options.log_level)
     token = os.environ.get(TOKEN_VARIABLE) or None
-    groups = _groups(options.max_clients, is_job=token is not None and not options.sessions)
+    serves_one_job = token is not None and not options.sessions
+    groups = _groups(options.max_clients, is_job=serves_one_job)
     key = os.environ.get(AGGREGATOR_KEY_VARIABLE) or None
     authority, tls = _pod_tls(options)
     settings = replace(options, token=token, key=key, groups=groups, authority=authority)
@@ -85,9 +86,10 @@ def hub(*, options: HubSettings) -> None:
 
     log_to_stderr(options.log_level)
     allow_open_files()
+    boot_id = secrets.token_hex(8)
     try:
         with stop_on_signals(lambda: exit_now(0)):  # it may wait for the folder's lock
-            server = HubServer(options, os.environ, lambda url: announce(PROGRAM, url, secrets.token_hex(8)))
+            server = HubServer(options, os.environ, lambda url: announce(PROGRAM, url, boot_id))
     except FolderError as error:
         _give_up(error.reason, str(error), EXIT_FATAL)
     except (OSError, Refusal) as error:
@@ -100,13 +102,13 @@ def hub(*, options: HubSettings) -> None:
 
 def _give_up(reason: Reason, problem: str, code: int) -> NoReturn:
     if os.environ.get(TERMINATION_LOG_VARIABLE):
-        leave_termination(os.environ, reason, problem)
+        leave_termination(os.environ, reason, problem)  # the operator reads this message from the pod
     sys.stderr.write(f"{PROGRAM}: {problem}\n")
     exit_now(code)
 
 
 def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
-    """Return the job's authority and the context to serve with, if this is a pod with TLS; exit if they are invalid."""
+    """In a pod with TLS, return the job's CA certificate and the context to serve with; exit if they are invalid."""
     try:
         pod_tls = PodTls.read(os.environ)
         context = None if pod_tls is None else pod_tls.serving()
@@ -131,6 +133,7 @@ def _open_to_all(settings: Settings) -> str | None:
     """Describe the access that needs no credential, and how to prevent it; ``None`` if there is none."""
     if settings.token is None:
         return f"anyone may use it without {TOKEN_VARIABLE}"
+    # A group either shares one token, or names its clients, which then have one each.
     if any(group.token is None and not group.has_names for group in settings.groups):
         return f"anyone may register without {REGISTRATION_TOKEN_VARIABLE}"
     return None
@@ -151,8 +154,9 @@ def _groups(max_clients: int, *, is_job: bool) -> tuple[Group, ...]:
         exit_now(EXIT_USAGE)
     accepted = []
     for position, group in enumerate(groups):
-        token, folder = (os.environ.get(name(position)) for name in (registration_variable, members_variable))
-        accepted.append(Group(external=group, token=token or None, tokens=Path(folder) if folder else None))
+        shared_token = os.environ.get(registration_variable(position)) or None
+        token_folder = os.environ.get(members_variable(position))
+        accepted.append(Group(external=group, token=shared_token, tokens=Path(token_folder) if token_folder else None))
     return tuple(accepted)
 
 
@@ -171,11 +175,12 @@ def serve(
 
     encrypted = None
     plain = listening
-    if settings.tls_cert is not None:  # the operator's requests do not leave the machine
+    if settings.tls_cert is not None:
+        # The public port gets TLS. The operator runs on this machine, and gets a plain port on loopback.
         encrypted = Encrypted(listening, settings.tls_cert, settings.tls_key or settings.tls_cert)
         plain = listen(loopback_for(settings.host), 0)
 
-    renewing = []  # the event loop keeps no reference to a task
+    renewing = []  # keeps the task that reloads the certificate alive, which the event loop does not
 
     async def started() -> None:
         if encrypted is not None:

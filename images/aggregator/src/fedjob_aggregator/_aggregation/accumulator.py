@@ -36,6 +36,6 @@ class KernelChoice:
         try:
             from fedjob_aggregator._aggregation import kernels  # noqa: PLC0415 - compiles; not needed for small models
 
-            self.current = kernels
+            self.current = kernels  # the module's functions have the interface of Kernels
         except (ImportError, OSError, RuntimeError) as error:
             _log.warning("compiled kernels are not available, using NumPy, which is ten times slower: %s", error)

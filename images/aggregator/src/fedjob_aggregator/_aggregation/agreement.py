@@ -2,6 +2,7 @@
 
 Two sites may number their classes differently, or fine-tune different frozen base models. Each update comes with a
 signature of both (`Meaning`). They are compared before each commit, and the round's record keeps the distinct ones.
+A *witness* is such a signature together with the first client that sent it.
 """
 
 from collections.abc import Iterable
@@ -18,10 +19,12 @@ class DisagreementError(AlgorithmError):
 
 def agreed(last: RoundRecord | None, contributors: Iterable[Contribution]) -> tuple[Witness, ...] | None:
     """Return `RoundRecord.meanings` for the next round, or raise `DisagreementError`."""
-    told: list[tuple[int, Meaning]] = []
+    signatures: list[tuple[int, Meaning]] = []
     if last is not None and last.meanings:
-        told = [(witness.client, witness) for witness in last.meanings]
-    told += [(item.client, item.meaning) for item in sorted(contributors, key=lambda at: at.client) if item.meaning]
-    if message := disagreement(told, site_level):
+        signatures = [(witness.client, witness) for witness in last.meanings]
+    by_client = sorted(contributors, key=lambda update: update.client)
+    signatures += [(update.client, update.meaning) for update in by_client if update.meaning]
+    # site_level writes a placeholder for a site's name, such as "<site 3>".
+    if message := disagreement(signatures, site_level):
         raise DisagreementError(message)
-    return witnesses(told) or None
+    return witnesses(signatures) or None

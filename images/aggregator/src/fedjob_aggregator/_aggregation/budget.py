@@ -1,7 +1,7 @@
 """The budget of differential privacy for clients. The round log is its ledger: committed rounds are never repeated.
 
 A client is charged in full for each committed round with its update. Selecting a few clients amplifies nothing, since
-anyone can compute the selection.
+anyone can compute the selection. In the functions, ``rounds`` has the number of committed rounds of each client.
 """
 
 import math
@@ -18,13 +18,16 @@ from fedjob_protocol.aggregator_api import RoundRecord, RoundSpec
 
 def spending_of(settings: Differential, rounds: Mapping[int, int], contributors: Iterable[int] = ()) -> Spending:
     """Return the most that a client has spent, given each one's earlier rounds and the contributors of another."""
-    most = max([0, *rounds.values(), *(rounds.get(client, 0) + 1 for client in contributors)])
-    return Spending(epsilon=_epsilon(settings, most), is_exhausted=_epsilon(settings, most + 1) > settings.max_epsilon)
+    with_new_round = [rounds.get(client, 0) + 1 for client in contributors]
+    most_rounds = max([*rounds.values(), *with_new_round], default=0)
+    epsilon = _epsilon(settings, most_rounds)
+    next_epsilon = _epsilon(settings, most_rounds + 1)
+    return Spending(epsilon=epsilon, is_exhausted=next_epsilon > settings.max_epsilon)
 
 
 def overspending(settings: Differential, rounds: Mapping[int, int], participants: Iterable[int]) -> str | None:
     """Return a message if another round would take a participant beyond the budget."""
-    client = max(participants, key=lambda each: rounds.get(each, 0))
+    client = max(participants, key=lambda participant: rounds.get(participant, 0))
     count = rounds.get(client, 0)
     if (epsilon := _epsilon(settings, count + 1)) <= settings.max_epsilon:
         return None
@@ -46,7 +49,8 @@ def other_settings(settings: Differential, rounds: Mapping[int, int], last: Roun
 
 
 def _epsilon(settings: Differential, rounds: int) -> float:
-    return spent(1.0, settings.noise_multiplier, rounds, settings.delta)
+    sampling_rate = 1.0
+    return spent(sampling_rate, settings.noise_multiplier, rounds, settings.delta)
 
 
 class ClientBudget:
@@ -83,7 +87,7 @@ class ClientBudget:
 
     def _problem(self, spec: RoundSpec, round_number: int) -> str | None:
         settings = spec.privacy.differential if spec.privacy else None
-        newest = self._store.manifest.pending
+        newest = self._store.manifest.pending  # the record of the last committed round
         if settings is None and newest is not None and newest.spending is not None:
             return f"round {newest.round} has differential privacy, but round {round_number} has none"
         if settings is None or settings.unit is not PrivacyUnit.CLIENT:
@@ -100,10 +104,13 @@ class ClientBudget:
         """Bring the counts up to date. As a standby, this aggregator may have replaced rounds by another leader's."""
         end = min(round_number, self._store.last_round + 1)
         last = self._last
-        if last is not None and (last.round >= end or _identity(self._record(last.round)) != _identity(last)):
-            self._rounds = Counter()
-            self._last = None
-        for number in range(self._last.round + 1 if self._last else 1, end):
+        if last is not None:
+            are_counts_valid = last.round < end and _identity(self._record(last.round)) == _identity(last)
+            if not are_counts_valid:
+                self._rounds = Counter()
+                self._last = None
+        first_uncounted = self._last.round + 1 if self._last else 1
+        for number in range(first_uncounted, end):
             record = self._record(number)
             self._rounds.update(contribution.client for contribution in record.contributors)
             self._last = record
@@ -117,5 +124,5 @@ class ClientBudget:
 
 
 def _identity(record: RoundRecord) -> tuple[object, ...]:
-    """Return what tells one commit of a round, and so its history, from another. Its evaluation comes later."""
+    """Return the fields that tell two commits of a round apart. Others change when the round is evaluated."""
     return record.digest, record.term, record.attempt, record.committed_at

@@ -2,7 +2,7 @@
 
 An upload is a client's update, the *partial sum* of several clients, or the *masked input* of a secure sum. It waits in
 memory or on disk until it is added to the round's sums, or *folded*. Those sums index the elements of all tensors in
-the order of their names, whatever order the uploaded file has.
+the order of their names, whatever order the uploaded file has. In each class, ``staged`` holds the upload's bytes.
 """
 
 import math
@@ -53,8 +53,9 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
     """Yield the float32 values of an update piece by piece, each with the index of its first element.
 
     Args:
-        upload: An update with exactly the tensors of the model, in float32 and in any order, or a narrow one.
-        begins: `flat_begins` of the model.
+        upload: An update with exactly the tensors of the model, in float32 and in any order, or a *narrow* one, whose
+            values have fewer bits.
+        begins: The index of each tensor's first element in the flat array, by name.
 
     Raises:
         OSError: The upload cannot be read again.
@@ -63,9 +64,10 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
         yield from weighted_pieces(upload.header, upload.staged.blocks)
         return
     data_begin = upload.header.data_begin
-    # Tensors that follow one another in the file as well as in the model are read as one.
-    weighted = (item for item in upload.header.placements if item.spec.dtype is DType.F32)
-    for _, run in groupby(weighted, lambda item: begins[item.spec.name] - item.begin // 4):
+    # Tensors that follow one another in the file as well as in the model are read as one. They have the same difference
+    # between their position in the model and that in the file, where a value has 4 bytes.
+    float32_tensors = (item for item in upload.header.placements if item.spec.dtype is DType.F32)
+    for _, run in groupby(float32_tensors, lambda item: begins[item.spec.name] - item.begin // 4):
         placements = list(run)
         begin = begins[placements[0].spec.name]
         for block in upload.staged.blocks(data_begin + placements[0].begin, data_begin + placements[-1].end):

@@ -1,11 +1,15 @@
 """Add the updates of a round to exact sums, for strategies that start from the mean.
 
-Used by the writer alone, one step at a time. Besides the sums it needs a few blocks of memory, whatever the size of the
-model.
+To *fold* an update is to add ``weight * round(value * 2**scale_bits)`` to a 64-bit sum for each value. A *host*, a
+process with several clients, uploads such sums itself. A *party* of secure aggregation uploads them under masks: those
+that it shares with others cancel in the total, and its *self mask* is removed with a seed that it reveals afterwards.
+
+Only the aggregator's writer calls this, one step at a time. Besides the sums it needs a few blocks of memory, whatever
+the size of the model.
 """
 
+import math
 import os
-from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -48,14 +52,14 @@ class WeightedSums:
         self._kernels = kernels
         self._begins = flat_begins(schema)
         self._accumulator = Accumulator(schema)
-        self._folders_count = min(MAX_FOLDERS, os.cpu_count() or 1)
-        self._folders = ThreadPoolExecutor(max_workers=self._folders_count, thread_name_prefix="fold")
+        self._thread_count = min(MAX_FOLDERS, os.cpu_count() or 1)
+        self._threads = ThreadPoolExecutor(max_workers=self._thread_count, thread_name_prefix="fold")
         self._clip_norm: float | None = None
         self._scale_bits = 0
         self._weight = 0
         self._noise: Differential | None = None
         self._check = np.zeros(1, dtype=np.int64)
-        """The sum of the masked inputs' last elements."""
+        """The sum of the masked inputs' last elements. Each is a masked zero, so it shows whether the masks cancel."""
 
     def reset(self, scale_bits: int, clip_norm: float | None, noise: Differential | None) -> None:
         """Begin an attempt without updates. ``noise`` is differential privacy for clients."""
@@ -80,8 +84,9 @@ class WeightedSums:
             weight=weight,
             limit=upload.limit,
         )
-        limit = self._noise.clip_norm if self._noise else self._clip_norm
-        factor, norm = clipping((values for _, values in pieces(upload, self._begins)), limit)
+        clip_norm = self._noise.clip_norm if self._noise else self._clip_norm
+        # The factor is below 1 if the update's norm exceeds clip_norm.
+        factor, norm = clipping((values for _, values in pieces(upload, self._begins)), clip_norm)
         self._note_clipped(client, norm)
         for begin, values in pieces(upload, self._begins):
             if factor < 1.0:
@@ -140,10 +145,11 @@ class WeightedSums:
 
     def _fold_in_parallel(self, fold: Callable[[int, Values], None], begin: int, values: Values) -> None:
         """Fold with several threads, each on sums of its own, so that the result does not depend on their number."""
-        part = -(-values.size // self._folders_count)
-        begins = range(0, values.size, part)
-        parts = [values[at : at + part] for at in begins]
-        deque(self._folders.map(fold, [begin + at for at in begins], parts), maxlen=0)
+        part_size = math.ceil(values.size / self._thread_count)
+        offsets = range(0, values.size, part_size)
+        begins = [begin + offset for offset in offsets]
+        parts = [values[offset : offset + part_size] for offset in offsets]
+        list(self._threads.map(fold, begins, parts))  # waits for the threads, and raises their errors
 
     def mean(self, begin: int, count: int) -> Floats:
         """Return the mean of some consecutive elements."""
@@ -151,4 +157,4 @@ class WeightedSums:
 
     def stop(self) -> None:
         """Free everything."""
-        self._folders.shutdown(wait=False, cancel_futures=True)
+        self._threads.shutdown(wait=False, cancel_futures=True)

@@ -2,6 +2,7 @@
 
 `step_from` prepares an attempt at a round, and `files_of` feeds its commit. Tensors are read and written block by
 block, so a model is never in memory as a whole. Round 0 has no algorithm: its checkpoint is the uploaded initial model.
+An algorithm's *arrays*, such as its momentum, are in a second file. A *placement* is a tensor's byte range in a file.
 """
 
 from collections.abc import Iterator, Mapping
@@ -30,10 +31,11 @@ def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: C
     """
     model, metadata = tensors_in(store, checkpoint_name(base.round), base.bytes)
     arrays = Tensors.of({})
-    if STATE_BYTES_KEY in metadata:
+    has_arrays = STATE_BYTES_KEY in metadata
+    if has_arrays:
         arrays, _ = tensors_in(store, state_name(base.round), int(metadata[STATE_BYTES_KEY]))
-    state, counted = restored(algorithm.traits, number, model, arrays, metadata, preparation_of(metadata))
-    return RoundStep(algorithm, state.replace(statistics=store.statistics()), counted)
+    state, last_round_by_client = restored(algorithm.traits, number, model, arrays, metadata, preparation_of(metadata))
+    return RoundStep(algorithm, state.replace(statistics=store.statistics()), last_round_by_client)
 
 
 def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, Mapping[str, str]]:
@@ -63,7 +65,9 @@ def data_of(tensors: Tensors) -> Iterator[memoryview]:
 def files_of(checkpoint: NextCheckpoint) -> tuple[Iterator[memoryview], NewState | None]:
     """Return the data of the next model, and the file of the algorithm's arrays if it has any."""
     arrays = checkpoint.arrays
-    return data_of(checkpoint.model), NewState(arrays.schema, data_of(arrays)) if arrays else None
+    model_data = data_of(checkpoint.model)
+    state_file = NewState(arrays.schema, data_of(arrays)) if arrays else None
+    return model_data, state_file
 
 
 def initial_data(upload: VerifiedUpload) -> Iterator[memoryview]:

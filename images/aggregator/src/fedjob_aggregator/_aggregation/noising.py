@@ -15,7 +15,9 @@ BLOCK_ELEMENTS: Final = 1 << 16
 
 def add_noise(sums: Sums, settings: Differential, scale_bits: int) -> None:
     """Add the noise that hides one clipped update of weight 1 to a round's sums, in place."""
-    sigma = settings.noise_multiplier * grid_sensitivity(settings.clip_norm, scale_bits, sums.size)
+    # The sums count multiples of 2**-scale_bits. In that unit, this bounds the norm of a clipped and rounded update.
+    sensitivity = grid_sensitivity(settings.clip_norm, scale_bits, sums.size)
+    sigma = settings.noise_multiplier * sensitivity
     source = SecretRandom()
     for begin in range(0, sums.size, BLOCK_ELEMENTS):
         block = sums[begin : begin + BLOCK_ELEMENTS]

@@ -27,7 +27,7 @@ class OwnClass:
 
     def check(self, name: str) -> None:
         """Raise `Refusal` unless the strategy of a round may be loaded."""
-        if module_of(name) is None:
+        if module_of(name) is None:  # a plain name, such as FedAvg
             return
         if name != self.reference:
             detail = f"strategy {quote(name)} is not known here; start the aggregator with --algorithm to allow it"
@@ -41,7 +41,9 @@ def import_own_class(reference: str | None, path: str | None, environment: Mappi
     if reference is None or not module_of(reference):
         return OwnClass()
     try:
-        extend_path(enter_code_folder(environment) if ARCHIVE_VARIABLE in environment else path)
+        has_submitted_code = ARCHIVE_VARIABLE in environment
+        import_path = enter_code_folder(environment) if has_submitted_code else path
+        extend_path(import_path)
         import_class(reference)
     except (Refusal, ValueError) as error:
         _log.exception("cannot import %s", reference)

@@ -24,25 +24,26 @@ class QueryTotal:
         """Add an answer of the right length. If the disk or the memory fails, `total` raises that."""
         try:
             is_first = self._sum is None
-            at = 0
+            offset = 0
             if self._sum is None:
                 self._sum = np.empty(answer.total_bytes // 8, np.int64)
             for block in answer.blocks(0, answer.total_bytes):
                 values = np.frombuffer(block, "<i8")
                 if is_first:
-                    self._sum[at : at + values.size] = values
+                    self._sum[offset : offset + values.size] = values
                 else:
-                    self._sum[at : at + values.size] += values
-                at += values.size
+                    self._sum[offset : offset + values.size] += values
+                offset += values.size
         except (OSError, MemoryError) as error:
             self._error = error
 
     def total(self) -> Sums:
-        """Return the sum of all answers; raise `AlgorithmError` if it is garbage."""
+        """Return the sum of all answers; raise `AlgorithmError` if their masks have not cancelled."""
         if self._error is not None:
             raise self._error
         assert self._sum is not None
         count = count_of(self._query)
-        if self._sum[count:].any():
+        mask_check = self._sum[count:]  # empty without secure aggregation
+        if mask_check.any():
             raise AlgorithmError("the masks of a query do not cancel: a party had another query or another roster")
         return self._sum[:count].reshape(self._query.shape)

@@ -17,15 +17,20 @@ MAX_NAMED_TENSORS: Final = 10
 def is_zero_total(totals: Totals) -> bool:
     """Return whether the mean update is zero. Reading ends at the first block that is not."""
     means = [total for total in totals.values.values() if isinstance(total, Tensors)]
-    return bool(means) and not any(block.any() for mean in means for name in mean for block in mean.blocks(name))
+    if not means:
+        return False
+    blocks = (block for mean in means for name in mean for block in mean.blocks(name))
+    return not any(block.any() for block in blocks)
 
 
 def negative_variances(names: Iterable[str], before: State, totals: Totals, after: Tensors) -> tuple[str, ...]:
-    """Return the possible variances that the strategy takes below zero, although the mean of the clients' is not."""
+    """Return the tensors that the strategy has made negative, although plain averaging would not have.
+
+    ``names`` are the tensors that may be variances, such as those of a normalisation layer.
+    """
     mean = totals.values.get(UPDATE)
     if not isinstance(mean, Tensors):
         return ()
     negative = (name for name in names if name in after and (after[name] < 0).any())
-    return tuple(printable(name) for name in negative if (before.model[name] + mean[name] >= 0).all())[
-        :MAX_NAMED_TENSORS
-    ]
+    due_to_strategy = [printable(name) for name in negative if (before.model[name] + mean[name] >= 0).all()]
+    return tuple(due_to_strategy[:MAX_NAMED_TENSORS])

@@ -44,8 +44,10 @@ class Spool:
             dir=folder, buffering=0
         )
         self._rows: dict[int, int] = {}
+        """The row of each client in the file, in the order of arrival."""
         self._weights: dict[int, int] = {}
         self.findings: dict[int, Finding] = {}
+        """The strategy writes its verdicts on updates here, by their *position* in `clients`."""
 
     def add(self, upload: VerifiedUpload, *, client: int, weight: int) -> None:
         """Add an update.
@@ -65,12 +67,12 @@ class Spool:
     @property
     def judgements(self) -> list[Judgement]:
         """Updates that were rejected or that are outliers; complete once the data of the next model were read."""
-        with wrap_errors(self):
+        with wrap_errors(self):  # a user's strategy may have written invalid findings
             return [
-                # JSON has no infinite numbers
                 Judgement(
                     client=self.clients[position],
                     verdict=finding.verdict,
+                    # JSON has no infinite numbers.
                     evidence={name: value for name, value in finding.evidence.items() if math.isfinite(value)},
                 )
                 for position, finding in self.findings.items()
@@ -125,7 +127,7 @@ class Spool:
             block = self.read(range(len(self.clients)), begin, count).astype(np.float64)
             centred = block - block.mean(axis=0)
             products += centred @ centred.T
-        lengths = np.diagonal(products)
-        distances: Floats = np.maximum(lengths[:, None] + lengths[None, :] - (products + products.T), 0.0)
+        squared_norms = np.diagonal(products)
+        distances: Floats = np.maximum(squared_norms[:, None] + squared_norms[None, :] - (products + products.T), 0.0)
         np.fill_diagonal(distances, 0.0)
         return distances

@@ -1,7 +1,7 @@
 """Create the strategy of a round, and refuse it if it does not fit the round's settings.
 
-This runs when the operator opens a round. The *sum rule* tells a process with several clients how to weight, clip and
-round their updates, so that it can upload one sum with the same result.
+This runs when the operator opens a round. The *sum rule* tells a *host*, a process with several clients, how to
+weight, clip and round their updates, so that it can upload one sum with the same result.
 """
 
 import math
@@ -24,11 +24,13 @@ def load_for_round(spec: RoundSpec, own: OwnClass | None = None) -> Strategy | A
     Raises:
         Refusal: ``bad-request``, also if the round could end with fewer updates than the strategy needs.
     """
-    (own or OwnClass()).check(spec.strategy.name)
+    allowed_class = own or OwnClass()
+    allowed_class.check(spec.strategy.name)  # before a user's module could be imported
     strategy = load(spec.strategy)
     name = spec.strategy.name
     _check_privacy(spec, strategy)
-    if not isinstance(strategy, RobustStrategy) or spec.base is None:
+    is_initial_round = spec.base is None
+    if is_initial_round or not isinstance(strategy, RobustStrategy):
         return strategy
     if spec.min_reports < strategy.least_updates:
         raise Refusal(
@@ -49,21 +51,33 @@ def _check_privacy(spec: RoundSpec, strategy: Strategy | Algorithm) -> None:
     if secure_aggregation(spec.privacy) and traits.reads_each_site:
         problem = f"strategy {name} needs each update, which privacy.secureAggregation hides"
         raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use a strategy that takes a mean")
-    is_plain_mean = not (traits.has_site_code or traits.reads_each_site) and spec.weighting is Weighting.UNIFORM
+    only_averages = not traits.has_site_code and not traits.reads_each_site
+    is_plain_mean = only_averages and spec.weighting is Weighting.UNIFORM
     if differential(spec.privacy, PrivacyUnit.CLIENT) and not is_plain_mean:
         problem = f"differential privacy for clients needs a mean with equal weights, not {name} with {spec.weighting}"
         raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use FedAvg with weighting Uniform")
 
 
 def sum_rule(spec: RoundSpec, strategy: Strategy | Algorithm, layout: Layout | None = None) -> SumRule | None:
-    """Return how senders fold their updates; ``None`` if the round needs each one, or closes before all are there."""
+    """Return how senders add up updates; ``None`` if the round needs each one, or closes before all are there."""
     count = len(spec.participants)
-    is_mean = not (layout.exact.tensors or layout.keeps_updates) if layout else isinstance(strategy, MeanStrategy)
-    takes_sums = spec.has_hosts and is_mean and spec.clients_per_round >= count
-    if not (spec.base and (takes_sums or secure_aggregation(spec.privacy))):
+    if spec.base is None:  # the initial round takes a model, not updates
+        return None
+    if layout:  # it says what an upload holds
+        has_unweighted_tensors = bool(layout.exact.tensors)
+        is_mean = not has_unweighted_tensors and not layout.keeps_updates
+    else:
+        is_mean = isinstance(strategy, MeanStrategy)
+    waits_for_all = spec.clients_per_round >= count
+    takes_sums = spec.has_hosts and is_mean and waits_for_all
+    if not takes_sums and not secure_aggregation(spec.privacy):
         return None
     noise = differential(spec.privacy, PrivacyUnit.CLIENT)
-    limit = noise.clip_norm if noise else strategy.clip_norm if isinstance(strategy, MeanStrategy) else None
+    limit: float | None = None
+    if noise:
+        limit = noise.clip_norm
+    elif isinstance(strategy, MeanStrategy):
+        limit = strategy.clip_norm
     return SumRule(
         scale_bits=spec.scale_bits,
         weighting=spec.weighting,

@@ -3,6 +3,9 @@
 The float32 tensors of an upload are weighted, and its float64 tensors are added exactly as they are. An upload is one
 client's answer, the *partial sum* of several, or a *masked input* of a secure sum. Only the aggregator's writer uses
 this, one step at a time.
+
+The *layout* lists the weighted and the exact tensors. A *host* is a process with several clients, and a *party* a
+sender of masked inputs. Its *self mask* does not cancel in the sum, and is removed with a seed that it reveals.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,16 +25,20 @@ from fedjob_protocol.algorithms import UPDATE, AlgorithmError, Totals
 
 
 def masked_bytes(layout: Layout) -> tuple[int, int]:
-    """Return the lengths of the two parts of a masked input. A part that has values ends with a check."""
+    """Return the lengths of a masked input's weighted and exact parts. Each ends with a check value, unless empty."""
     weighted = layout.weighted.elements
     exact = layout.exact.elements
-    return weighted and SUM_BYTES * (weighted + 1), exact and WIDE_BYTES * (exact + 1)
+    weighted_bytes = SUM_BYTES * (weighted + 1) if weighted else 0
+    exact_bytes = WIDE_BYTES * (exact + 1) if exact else 0
+    return weighted_bytes, exact_bytes
 
 
 def exact_tensors(upload: VerifiedUpload) -> dict[str, Array]:
     """Return the float64 tensors of an upload."""
     arrays: dict[str, Array] = {}
-    for place in (placement for placement in upload.header.placements if placement.spec.dtype is DType.F64):
+    for place in upload.header.placements:
+        if place.spec.dtype is not DType.F64:
+            continue
         blocks = upload.staged.blocks(upload.header.data_begin + place.begin, upload.header.data_begin + place.end)
         arrays[place.spec.name] = np.frombuffer(b"".join(map(bytes, blocks)), "<f8").reshape(place.spec.shape)
     return arrays
@@ -40,7 +47,7 @@ def exact_tensors(upload: VerifiedUpload) -> dict[str, Array]:
 class AttemptTotals:
     """Adds up plain uploads, partial sums and masked inputs. If a method raises `OSError`, the attempt is lost.
 
-    ``updates`` takes the float32 tensors.
+    ``updates`` takes the float32 tensors: it sums them, or as a `Spool` keeps each on disk for a robust strategy.
     """
 
     def __init__(self, layout: Layout, updates: WeightedSums | Spool) -> None:
@@ -48,6 +55,7 @@ class AttemptTotals:
         self.updates = updates
         self._exact = ExactSums(layout.exact, () if layout.keeps_updates else layout.per_site)
         self._masked = b""
+        """The sum of the masked inputs' exact parts, as *wide* integers of `WIDE_BYTES` each."""
         self._is_final: bool | None = False
         """Whether the sums are unmasked and have their noise; ``None`` if that has failed halfway."""
 
@@ -68,11 +76,11 @@ class AttemptTotals:
 
     def add_masked(self, upload: MaskedUpload) -> None:
         """Add the masked input of a party."""
-        first, second = masked_bytes(self.layout)
-        if first:
+        weighted_bytes, exact_bytes = masked_bytes(self.layout)
+        if weighted_bytes:
             self._sums.add_masked(upload)
-        if second:
-            data = b"".join(map(bytes, upload.staged.blocks(first, first + second)))
+        if exact_bytes:
+            data = b"".join(map(bytes, upload.staged.blocks(weighted_bytes, weighted_bytes + exact_bytes)))
             self._masked = wide_sum(self._masked, data) if self._masked else data
 
     def finalise(self, seeds: Sequence[str] | None, *, weight: int, clients_per_round: int) -> None:
@@ -94,6 +102,7 @@ class AttemptTotals:
         """Remove the self masks. Raises `MasksError`."""
         if self.layout.weighted.elements:
             self._sums.unmask(seeds, weight=weight)
+            # The exact part then has masks from derived seeds, so that no mask is used twice.
             seeds = [second_key(bytes.fromhex(seed)).hex() for seed in seeds]
         if self._masked:
             self._exact.add_integers(unmasked_wide(self._masked, seeds))

@@ -1,8 +1,13 @@
-"""Released names of the aggregator, on top of today's code. Only `fedjob_protocol._compat.old_names` imports this."""
+"""Keep the aggregation classes of earlier releases working for code that imports them. fedjob itself uses none.
+
+Each of those classes both collected a round's updates and computed the next model. Here it collects them with its
+successor, and hands the *totals* to the round's *step*, which calls the algorithm on the checkpoint ``base``. A *spool*
+keeps all updates on disk. Only `fedjob_protocol._compat.old_names` imports this.
+"""
 
 import os
-from collections.abc import Iterator, Sequence
-from typing import IO, Final, TypeAlias
+from collections.abc import Iterator, Mapping, Sequence
+from typing import IO, Any, Final, TypeAlias
 
 import numpy as np
 
@@ -38,6 +43,11 @@ named = wrap_errors
 Files: TypeAlias = tuple[Iterator[memoryview], NewState | None]
 
 
+def _totals_of(values: Mapping[str, Any]) -> Totals:
+    """Return totals without the clients' weights and number, which these classes do not know."""
+    return Totals(values, weights={}, num_clients=0)
+
+
 class Folding(WeightedSums):
     """Weighted sums together with their strategy."""
 
@@ -53,7 +63,8 @@ class Folding(WeightedSums):
     def next_model(self, round_number: int, base: CheckpointInfo) -> Files:
         """Return the data of the next model, and the strategy's next state."""
         step = step_from(self._store, self._algorithm, round_number, base)
-        return files_of(step.finish(Totals(step.layout.unpack(self.mean, {}), {}, 0)))
+        means = step.layout.unpack(self.mean, {})
+        return files_of(step.finish(_totals_of(means)))
 
 
 class Spooling(Spool):
@@ -61,12 +72,13 @@ class Spooling(Spool):
 
     def __init__(self, store: CheckpointStore, schema: TensorSchema, strategy: RobustStrategy) -> None:
         super().__init__(store.staging_folder, schema)
-        self._store, self._algorithm = store, as_algorithm(strategy)
+        self._store = store
+        self._algorithm = as_algorithm(strategy)
 
     def next_model(self, round_number: int, base: CheckpointInfo) -> Files:
         """Return the data of the next model."""
         step = step_from(self._store, self._algorithm, round_number, base)
-        return files_of(step.finish(Totals({UPDATE: self}, {}, 0)))
+        return files_of(step.finish(_totals_of({UPDATE: self})))
 
 
 class Summing:
@@ -91,12 +103,14 @@ class Summing:
 
     def unmask(self, seeds: Sequence[str], **_: int) -> None:
         """Remove the self masks."""
-        self._totals.unmask(seeds, 1)
+        self._totals.unmask(seeds, weight=1)
 
     def next_model(self, round_number: int, base: CheckpointInfo) -> Files:
         """Return the data of the next model."""
-        checkpoint = step_from(self._store, self._strategy, round_number, base).finish(self._totals.read({}, 0))
-        self.fit, self.metadata = checkpoint.state.fit, dict(checkpoint.metadata)
+        step = step_from(self._store, self._strategy, round_number, base)
+        checkpoint = step.finish(self._totals.read(weights={}, num_clients=0))
+        self.fit = checkpoint.state.fit
+        self.metadata = dict(checkpoint.metadata)
         return files_of(checkpoint)
 
     def stop(self) -> None:
@@ -121,14 +135,17 @@ def _newton_layout(store: CheckpointStore) -> Layout:
 def next_data(
     store: CheckpointStore, base: CheckpointInfo, change: Elements, block_elements: int, mean: Elements | None = None
 ) -> Iterator[memoryview]:
-    """Yield the data of base + change. Statistics change by ``mean`` instead."""
+    """Yield the data of base + change. Running statistics, as of BatchNorm, change by ``mean`` instead."""
     model, _ = tensors_in(store, checkpoint_name(base.round), base.bytes)
 
     def read(name: str, begin: int, count: int) -> Floats:
-        return (mean if mean and name in store.statistics() else change)(model.begins[name] + begin, count)
+        first = model.begins[name] + begin
+        if mean and name in store.statistics():
+            return mean(first, count)
+        return change(first, count)
 
     step = step_from(store, as_algorithm(FedAvg()), base.round + 1, base)
-    moved = step.finish(Totals({UPDATE: Tensors(model.schema, read)}, {}, 0)).model
+    moved = step.finish(_totals_of({UPDATE: Tensors(model.schema, read)})).model
     return data_of(Tensors(moved.schema, moved.read, block_elements))
 
 

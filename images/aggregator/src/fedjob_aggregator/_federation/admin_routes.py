@@ -1,7 +1,10 @@
 """The routes on which a federation's coordinator manages its hub.
 
 The ``fedjob`` command invites and removes sites here, and the operator announces jobs. Sites use another port. Each
-route parses its request, and leaves the decision to `AdminService`.
+route parses its request, and leaves the decision to `AdminService`. `described` only adds to the OpenAPI document.
+
+An announcement is a *lease*: the job pauses unless it is repeated. A *tag* is a hash of an answer, by which a caller
+waits for a change. A site's *offer* describes its data, and the *authority* issues the hub's TLS certificates.
 """
 
 from typing import Final, TypeVar
@@ -51,19 +54,20 @@ def federation_routes(service: AdminService) -> APIRouter:
     @router.put(routes.SITES_PATH, **described(FederationView, takes=Members))
     async def set_sites(request: Request) -> Response:
         """List these sites, and remove all others."""
-        service.keep_only((await read_message(request, Members)).names)
+        listed = await read_message(request, Members)
+        service.keep_only(listed.names)
         return answer(service.view())
 
     @router.delete(routes.SITE_PATH, **described(FederationView, parameters=[site]))
     async def remove_site(request: Request) -> Response:
         """Remove a site, with its key, invitation and offer."""
-        service.remove(_part(request, "site", _LABEL, NAME_RULE))
+        service.remove(_path_parameter(request, "site", _LABEL, NAME_RULE))
         return answer(service.view())
 
     @router.post(routes.INVITATION_PATH, **described(Invitation, parameters=[site]))
     async def invite(request: Request) -> Response:
         """List a site and return its invitation, which replaces an unused one."""
-        return answer(service.invite(_part(request, "site", _LABEL, NAME_RULE)))
+        return answer(service.invite(_path_parameter(request, "site", _LABEL, NAME_RULE)))
 
     @router.post(routes.AUTHORITY_PATH, **described(FederationView))
     async def rotate(_request: Request) -> Response:
@@ -83,10 +87,11 @@ def job_routes(service: AdminService) -> APIRouter:
     @router.put(routes.JOB_PATH, **described(JobView, takes=Announcement, parameters=[JOB, wait, seen]))
     async def announce(request: Request) -> Response:
         """Announce a job or renew its lease, and return the decisions of its sites."""
-        uid = _part(request, "job", _UID, "use its metadata.uid")
-        told = await read_message(request, Announcement)
+        uid = _path_parameter(request, "job", _UID, "use its metadata.uid")
+        announcement = await read_message(request, Announcement)
         tag = request.query_params.get("seen")
-        return answer(await while_connected(request, service.announce(uid, told, tag, wait_seconds(request))))
+        next_view = service.announce(uid, announcement, tag, wait_seconds(request))
+        return answer(await while_connected(request, next_view))
 
     @router.delete(routes.JOB_PATH, **described_as(None, parameters=[JOB]))
     async def delete_job(request: Request) -> Response:
@@ -98,14 +103,14 @@ def job_routes(service: AdminService) -> APIRouter:
     async def put_file(request: Request) -> Response:
         """Store a file for the sites of an announced job."""
         uid = request.path_params["job"]
-        name = _part(request, "file", _FILE, f"use one of {', '.join(JobFile)}")
+        name = _path_parameter(request, "file", _FILE, f"use one of {', '.join(JobFile)}")
         await receive(service.state, uid, name, request.stream())
         return answer(service.job(uid))
 
     return router
 
 
-def _part(request: Request, name: str, kind: TypeAdapter[T], remedy: str) -> T:
+def _path_parameter(request: Request, name: str, kind: TypeAdapter[T], remedy: str) -> T:
     text = request.path_params[name]
     try:
         return kind.validate_python(text)

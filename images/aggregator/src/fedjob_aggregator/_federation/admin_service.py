@@ -2,6 +2,9 @@
 
 The operator *announces* a job as a lease, which it has to renew. So a deleted job frees its sites without a finalizer.
 The *catalogue* lists the data that the sites offer. Each method raises `Refusal`.
+
+``state.members`` has the sites, and its ``number`` is the version of their list of keys. After each change,
+``state.reconcile_jobs`` decides again which jobs run at which sites. A view's *tag* is a hash of its content.
 """
 
 import asyncio
@@ -32,7 +35,7 @@ class AdminService:
     def __init__(self, state: HubState, tls: PublicTls | None) -> None:
         self.state = state
         self._tls = tls
-        self._fetching: dict[str, asyncio.Task[str | None]] = {}
+        self._downloads: dict[str, asyncio.Task[str | None]] = {}
 
     def view(self) -> FederationView:
         """Describe the federation."""
@@ -40,23 +43,26 @@ class AdminService:
         identity = self.state.keyring.identity
         members = state.with_contacts()
         now = state.timing.wall_clock()
+        shown_jobs = listed(job for job in state.jobs.values() if not job.is_deleted)
+        issues_own_certificate = self._tls is not None and self._tls.is_own
         return FederationView(
             name=identity.federation,
             id=identity.id,
             url=identity.url,
             version=__version__,
-            authority=state.keyring.authority.certificate if self._tls and self._tls.is_own else None,
+            authority=state.keyring.authority.certificate if issues_own_certificate else None,
             sites=tuple(members.view(site, now, is_connected=site in state.connected) for site in members.sites),
-            jobs=tuple(self.job(job.uid) for job in listed(job for job in state.jobs.values() if not job.is_deleted)),
+            jobs=tuple(self.job(job.uid) for job in shown_jobs),
         )
 
     def job(self, uid: str) -> JobView:
         """Describe a job."""
         state = self.state
-        return job_view(state.job(uid), state.members, state.connected, state.grants.get(uid, Grant()).busy)
+        busy_sites = state.grants.get(uid, Grant()).busy  # those at their limit of jobs
+        return job_view(state.job(uid), state.members, state.connected, busy_sites)
 
     def catalogue(self) -> Catalogue:
-        """Return the offers of the sites that a job has by default."""
+        """Return the offers of all sites that have not left, which are those that a job has by default."""
         state = self.state
         offers = {name: state.offer_of(name) for name, site in state.members.sites.items() if not site.has_left}
         return Catalogue(federation=state.keyring.identity.federation, sites=offers)
@@ -66,9 +72,10 @@ class AdminService:
         state = self.state
         before = self.state.members
         state.save_members(before.keep_only(names))
-        for site in sorted(before.sites.keys() ^ state.members.sites.keys()):
+        added_or_removed = before.sites.keys() ^ state.members.sites.keys()
+        for site in sorted(added_or_removed):
             state.log("site removed" if site in before.sites else "site listed", site=site, list=state.members.number)
-        state.settle()
+        state.reconcile_jobs()
 
     def remove(self, site: str) -> None:
         """Remove a site. An unknown name is refused, since a typing error would leave the site in."""
@@ -85,7 +92,7 @@ class AdminService:
         now = self.state.timing.wall_clock()
         state.save_members(state.members.invite(site, secret, now))
         state.log("site invited", site=site)
-        state.settle()
+        state.reconcile_jobs()
         # Only the log remembers a site that was removed.
         has_joined = site in state.members.joined or state.folder.has_logged("site joined", site)
         return Invitation(
@@ -102,17 +109,18 @@ class AdminService:
         if self._tls:
             self._tls.renew(self.state)
 
-    async def announce(self, uid: str, told: Announcement, seen: str | None, seconds: float) -> JobView:
+    async def announce(self, uid: str, announcement: Announcement, seen: str | None, seconds: float) -> JobView:
         """Record a job and renew its lease; wait for a view that the caller has not seen."""
         state = self.state
-        self._record(uid, told)
-        self._fetch(uid, told)
+        self._record(uid, announcement)
+        self._start_model_download(uid, announcement)
 
         def has_no_news() -> bool:
             state.check_running()
-            self._check_fetch(uid)
+            self._check_model_download(uid)
             return self.job(uid).tag == seen
 
+        # Answer early enough for the operator to renew its lease.
         await wait_while(has_no_news, state.job_changed[uid], min(seconds, state.timing.lease_seconds / 2))
         return self.job(uid)
 
@@ -120,38 +128,44 @@ class AdminService:
         """Forget a job, if it is known."""
         if job := self.state.jobs.get(uid):
             self.state.save_job(job.delete(self.state.timing.wall_clock()))
-            self.state.settle()
+            self.state.reconcile_jobs()
 
     async def close(self) -> None:
         """Cancel the downloads of models."""
-        await cancel_all(list(self._fetching.values()))
+        await cancel_all(list(self._downloads.values()))
 
-    def _record(self, uid: str, told: Announcement) -> None:
+    def _record(self, uid: str, announcement: Announcement) -> None:
         state = self.state
         now = self.state.timing.wall_clock()
-        if told.state is JobState.ACTIVE and sum(job.uid != uid for job in state.active_jobs()) >= MAX_JOBS:
+        other_active_jobs = sum(job.uid != uid for job in state.active_jobs())
+        if announcement.state is JobState.ACTIVE and other_active_jobs >= MAX_JOBS:
             raise Refusal(ErrorCode.UNAVAILABLE, f"the hub has {MAX_JOBS} active jobs, its limit; wait for one to end")
         if (job := state.jobs.get(uid)) is None:
-            turn = max((other.turn for other in state.jobs.values()), default=0) + 1
-            job = HubJob(uid=uid, turn=turn, announced_at=now, changed_at=now, analysis=told.analysis)
-        state.save_job(job.announce(told, now))
+            turn = max((other.turn for other in state.jobs.values()), default=0) + 1  # its position in the queue
+            job = HubJob(uid=uid, turn=turn, announced_at=now, changed_at=now, analysis=announcement.analysis)
+        state.save_job(job.announce(announcement, now))
         state.renewed_at[uid] = state.timing.clock()
-        state.settle()
+        state.reconcile_jobs()
 
-    def _fetch(self, uid: str, told: Announcement) -> None:
+    def _start_model_download(self, uid: str, announcement: Announcement) -> None:
         """Fetch a model in the background, since that may take longer than any request."""
         if not self.state.jobs[uid].lacks_model:
-            if outdated := self._fetching.pop(uid, None):
+            if outdated := self._downloads.pop(uid, None):
                 outdated.cancel()
-        elif told.model and uid not in self._fetching:
-            authority = told.model.authority or (told.aggregator.authority if told.aggregator else None)
+        elif announcement.model and uid not in self._downloads:
+            job_authority = announcement.aggregator.authority if announcement.aggregator else None
+            authority = announcement.model.authority or job_authority  # the CA certificate to trust
             changed = self.state.job_changed[uid]
-            self._fetching[uid] = asyncio.create_task(fetch_model(self.state, uid, told.model, authority))
-            self._fetching[uid].add_done_callback(lambda _: changed.set())
+            self._downloads[uid] = asyncio.create_task(fetch_model(self.state, uid, announcement.model, authority))
+            self._downloads[uid].add_done_callback(lambda _: changed.set())
 
-    def _check_fetch(self, uid: str) -> None:
+    def _check_model_download(self, uid: str) -> None:
         """Report a failed download once; the next announcement starts another."""
-        if uid in self._fetching and self._fetching[uid].done() and (cause := self._fetching.pop(uid).result()):
+        download = self._downloads.get(uid)
+        if download is None or not download.done():
+            return
+        del self._downloads[uid]
+        if cause := download.result():
             problem = f"the hub cannot fetch the model of job {self.state.job(uid).name}: {cause}"
             _log.warning("%s", problem)
             raise Refusal(ErrorCode.UNAVAILABLE, problem)

@@ -50,13 +50,22 @@ def admit(demands: Sequence[Demand], limits: Mapping[str, int], connected: Abstr
     taken = Counter(site for job in demands for site in job.kept)
     grants = {}
     # A running job that needs a substitute for an absent site comes first: an earlier one may wait for its end.
-    for job in sorted(demands, key=lambda job: not (job.kept and len(job.kept & connected) < job.min_sites)):
+    urgent = [job for job in demands if _needs_substitute(job, connected)]
+    others = [job for job in demands if not _needs_substitute(job, connected)]
+    for job in urgent + others:
         held = job.kept
+        is_running = bool(held)
         wanted = (job.approving - held) & connected
         busy = frozenset(site for site in wanted if site in limits and taken[site] >= limits[site])
-        if held or len(wanted) >= job.min_sites:
-            taken.update(wanted)
-            if held or not busy:
+        has_enough_sites = len(wanted) >= job.min_sites
+        if is_running or has_enough_sites:
+            taken.update(wanted)  # this also reserves the places that it has to wait for
+            if is_running or not busy:  # a running job takes any free place; a new one all or none
                 held |= wanted - busy
         grants[job.uid] = Grant(held=held, busy=busy)
     return grants
+
+
+def _needs_substitute(job: Demand, connected: AbstractSet[str]) -> bool:
+    is_running = bool(job.kept)
+    return is_running and len(job.kept & connected) < job.min_sites

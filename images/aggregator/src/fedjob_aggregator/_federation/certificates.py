@@ -1,4 +1,8 @@
-"""The hub's own authority, and the certificates that it issues. The keys are on P-256, which every proxy offers."""
+"""The certificate authority of a federation's hub, and the TLS certificates that it issues for the hub.
+
+Sites get the authority with their invitation, so the hub needs no public certificate. The keys are on the curve P-256,
+which every proxy supports.
+"""
 
 import ipaddress
 from collections.abc import Iterable
@@ -34,8 +38,12 @@ class HubAuthority:
     def create(cls, previous: "HubAuthority | None" = None) -> "HubAuthority":
         """Return an authority with a new key, which the previous one signs."""
         key = ec.generate_private_key(ec.SECP256R1())
-        chain = (_certify(key, _loaded(previous.key)), *previous.cross_certificates) if previous else ()
-        return cls(key=_pem(key), certificate=_certify(key, key), cross_certificates=chain[:MAX_CROSS_CERTIFICATES])
+        chain: tuple[str, ...] = ()
+        if previous:
+            cross_signed = _authority_certificate(key, issuer=_loaded(previous.key))
+            chain = (cross_signed, *previous.cross_certificates)
+        self_signed = _authority_certificate(key, issuer=key)
+        return cls(key=_pem(key), certificate=self_signed, cross_certificates=chain[:MAX_CROSS_CERTIFICATES])
 
     def issue(self, hosts: Iterable[str], now: datetime) -> str:
         """Return a new key, its certificate for these names and addresses, and the chain."""
@@ -49,7 +57,7 @@ class HubAuthority:
         return "".join([_pem(key), _signed(builder, key, _loaded(self.key)), *self.cross_certificates])
 
 
-def _certify(key: ec.EllipticCurvePrivateKey, issuer: ec.EllipticCurvePrivateKey) -> str:
+def _authority_certificate(key: ec.EllipticCurvePrivateKey, issuer: ec.EllipticCurvePrivateKey) -> str:
     builder = (
         x509.CertificateBuilder(not_valid_before=VALID_FROM, not_valid_after=VALID_UNTIL)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
@@ -89,6 +97,6 @@ def _pem(key: ec.EllipticCurvePrivateKey) -> str:
 
 
 def _loaded(pem: str) -> ec.EllipticCurvePrivateKey:
-    key = load_pem_private_key(pem.encode(), None)
+    key = load_pem_private_key(pem.encode(), password=None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)  # as `create` has made it
     return key

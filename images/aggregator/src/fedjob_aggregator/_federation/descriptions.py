@@ -14,8 +14,8 @@ BYTES: Final = {"application/octet-stream": {"schema": {"type": "string", "forma
 
 
 def described_as(content: Mapping[str, Any] | None, **arguments: Any) -> dict[str, Any]:
-    """Describe a route whose answer is not a message; ``None`` if it is empty."""
+    """Return the options of a route that answers without JSON. ``content`` has its media types, or is ``None``."""
     status = 200 if content else 204
-    route = described(None, status=status, **arguments)
+    route = described(gives=None, status=status, **arguments)
     route["openapi_extra"]["responses"][str(status)]["content"] = dict(content or {})
     return route | {"response_class": Response}

@@ -16,7 +16,7 @@ from typing import IO, Final
 import aiohttp
 from starlette.requests import ClientDisconnect
 
-from fedjob_aggregator._federation.folder import storing
+from fedjob_aggregator._federation.folder import refusing_on_disk_error
 from fedjob_aggregator._federation.state import HubState
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import TOKEN_HEADER
@@ -35,31 +35,36 @@ async def receive(state: HubState, uid: str, name: JobFile, blocks: AsyncIterato
     """Store a file of a job durably, or raise `Refusal`. Without a limit, that of its kind applies."""
     job = state.job(uid)
     limits = {JobFile.CODE: MAX_ARCHIVE_BYTES, JobFile.MODEL: job.analysis.config.max_model_bytes}
+    limit = limit or limits.get(name, MAX_REPORT_BYTES)
     scratch = state.folder.scratch / f"hub-{secrets.token_hex(8)}"
-    with storing():
+    with refusing_on_disk_error():
         try:
             with open(scratch, "wb", opener=partial(os.open, mode=0o600)) as file:  # noqa: ASYNC230 - it is empty
-                info = await _copy(blocks, file, name, limit or limits.get(name, MAX_REPORT_BYTES))
+                info = await _copy(blocks, file, name, limit)
             current_job = state.job(uid)
-            if current_job.digest != job.digest or (job.has_ended and not current_job.has_ended):
+            has_other_settings = current_job.digest != job.digest
+            was_restarted = job.has_ended and not current_job.has_ended
+            if has_other_settings or was_restarted:
                 raise Refusal(ErrorCode.UNAVAILABLE, f"job {job.name} has changed while {name} arrived; send it again")
             updated_job = current_job.add_file(info)
-            if updated_job is not current_job:
-                # Not `replacing`: the name follows from the content, and the sync must not block the event loop.
+            is_new_file = updated_job is not current_job  # for a known file, add_file returns the job itself
+            if is_new_file:
+                # The file's name has its digest, and so is only known now. `_copy` has synced it off the event loop.
                 target = state.folder.file(uid, info)
                 rename_over(scratch, target)
                 sync_folder(target.parent)  # before the job's record names the file
                 state.save_job(updated_job)
         finally:
             scratch.unlink(missing_ok=True)
-    state.settle()
+    state.reconcile_jobs()  # this wakes the requests that wait for a change of the job
 
 
 async def _copy(blocks: AsyncIterator[bytes], file: IO[bytes], name: JobFile, limit: int) -> FileInfo:
     digest = hashlib.sha256()
     size = 0
     while (block := await _next_block(blocks, name)) is not None:
-        if (size := size + len(block)) > limit:
+        size += len(block)
+        if size > limit:
             raise Refusal(ErrorCode.TOO_LARGE, f"{name} has more than {limit} bytes, which is its limit")
         digest.update(block)
         await asyncio.to_thread(file.write, block)
@@ -77,7 +82,7 @@ async def _next_block(blocks: AsyncIterator[bytes], name: JobFile) -> bytes | No
 
 
 async def fetch_model(state: HubState, uid: str, origin: ModelOrigin, authority: str | None) -> str | None:
-    """Store the final model of a job; return the cause if that fails."""
+    """Store the final model of a job; return the cause if that fails. ``authority`` is the CA to trust for TLS."""
     timeout = aiohttp.ClientTimeout(connect=IDLE_SECONDS, sock_read=IDLE_SECONDS)
     headers = {TOKEN_HEADER: origin.token} if origin.token else {}
     try:

@@ -47,7 +47,7 @@ class HubRecord:
     """Content of ``hub.json``."""
 
     format: int = FORMAT
-    """Of the whole folder."""
+    """The version of the whole folder's format."""
     keyring: Keyring
     members: Membership
 
@@ -57,7 +57,7 @@ class OfferRecord:
     """A site's part of the catalogue."""
 
     since: int
-    """As in the site's enrolment."""
+    """The version of the list of keys in which the site joined. It tells the site from an earlier one of its name."""
     offer: SiteOffer
 
 
@@ -67,7 +67,7 @@ _JOB: Final = TypeAdapter(HubJob)
 
 
 @contextmanager
-def storing() -> Iterator[None]:
+def refusing_on_disk_error() -> Iterator[None]:
     """Refuse the request if the disk fails."""
     try:
         yield
@@ -121,9 +121,11 @@ class HubFolder:
         jobs = []
         for file in (self.path / JOBS_FOLDER).glob(f"*/{JOB_FILE}"):
             remedy = f"restore it, or delete {file.parent}; a job that still runs is announced again"
-            jobs.append(job := _read(file, _JOB, remedy))
+            job = _read(file, _JOB, remedy)
+            jobs.append(job)
             for info in job.stored.values():
-                if not (path := self.file(job.uid, info)).is_file() or path.stat().st_size != info.size:
+                path = self.file(job.uid, info)
+                if not path.is_file() or path.stat().st_size != info.size:
                     raise FolderError(Reason.CHECKPOINT_LOST, f"{path} is missing or damaged; {remedy}")
         return {job.uid: job for job in sorted(jobs, key=lambda job: job.turn)}
 
@@ -150,20 +152,21 @@ class HubFolder:
 
     def delete_offer(self, site: str) -> None:
         """Delete a site's offer."""
-        with storing():
+        with refusing_on_disk_error():
             (self.path / OFFERS_FOLDER / f"{site}.json").unlink(missing_ok=True)
 
     def write_job(self, job: HubJob) -> None:
         """Store a job, and delete the files that it does not list."""
         file = self.path / JOBS_FOLDER / job.uid / JOB_FILE
         _write(file, _JOB, job)
-        with suppress(OSError):  # Windows keeps a file that a site is reading; it goes with the job
-            for stale in {*file.parent.iterdir()} - {file, *(self.file(job.uid, info) for info in job.stored.values())}:
+        listed = {self.file(job.uid, info) for info in job.stored.values()}
+        with suppress(OSError):  # Windows keeps a file that a site is reading; it is deleted with the job
+            for stale in set(file.parent.iterdir()) - listed - {file}:
                 stale.unlink()
 
     def delete_job(self, uid: str) -> None:
         """Delete a job, its record first."""
-        with storing():
+        with refusing_on_disk_error():
             (self.path / JOBS_FOLDER / uid / JOB_FILE).unlink(missing_ok=True)
         shutil.rmtree(self.path / JOBS_FOLDER / uid, ignore_errors=True)
 
@@ -173,6 +176,7 @@ class HubFolder:
 
     def has_logged(self, change: str, site: str) -> bool:
         """Return whether the log has a change of a site; false if it cannot be read."""
+        # `log` writes these two fields side by side, so no line has to be parsed.
         fields = json.dumps({"change": change, "site": site}).strip("{}").encode()
         try:
             with (self.path / LOG_FILE).open("rb") as stream:
@@ -187,7 +191,10 @@ class HubFolder:
         try:
             with open(self.path / LOG_FILE, "a+b", opener=partial(os.open, mode=0o600)) as stream:
                 stream.seek(max(stream.tell() - 1, 0))
-                stream.write(line if stream.read(1) in b"\n" else b"\n" + line)  # a crash may have torn a line
+                last_byte = stream.read(1)
+                if last_byte not in (b"", b"\n"):  # a crash has cut off the last line
+                    line = b"\n" + line
+                stream.write(line)
                 stream.flush()
                 os.fsync(stream.fileno())
         except OSError as error:
@@ -206,5 +213,5 @@ def _read(file: Path, kind: TypeAdapter[T], remedy: str) -> T:
 
 
 def _write(file: Path, kind: TypeAdapter[T], record: T) -> None:
-    with storing():
+    with refusing_on_disk_error():
         write_durably(file, [with_checksum(kind.dump_json(record, by_alias=True))])

@@ -30,7 +30,7 @@ from fedjob_protocol._http.application import problem
 MAX_BODY_BYTES: Final = 1 << 20
 """Members send larger uploads in pieces."""
 MAX_OPEN_REQUESTS: Final = 64
-"""Of one member. It needs fewer than 20; the others are for connections that have died without a sign."""
+"""The limit for one member. It needs fewer than 20; the others are for connections that have died without a sign."""
 
 _WORD: Final = "[A-Za-z0-9_-]{1,64}"
 _ROUTES: Final = {
@@ -47,11 +47,18 @@ _ROUTES: Final = {
     ],
 }
 _ROOT: Final = MEMBERS_ROOT.format(job="([A-Za-z0-9_][A-Za-z0-9._-]{0,62})")
-_TARGETS: Final = {
-    method: re.compile(f"{_ROOT}({re.sub('{[a-z_]+}', _WORD, '|'.join(paths))})") for method, paths in _ROUTES.items()
-}
+
+
+def _pattern_of(paths: list[str]) -> re.Pattern[str]:
+    """Return a pattern whose two groups are the job and the route. A placeholder such as ``{round}`` takes one word."""
+    any_route = re.sub("{[a-z_]+}", _WORD, "|".join(paths))
+    return re.compile(f"{_ROOT}({any_route})")
+
+
+_TARGETS: Final = {method: _pattern_of(paths) for method, paths in _ROUTES.items()}
 """Patterns of path and query as they were sent. No route has a dot or a percent sign, so none is ambiguous."""
 _REQUEST_HEADERS: Final = re.compile("fedjob-(?!site$|peer$)[a-z-]+|content-(type|length|encoding)|(if-)?range")
+"""Two of our headers stay behind: ``Fedjob-Site`` has the pass, and only aggregators may set ``Fedjob-Peer``."""
 _ANSWER_HEADERS: Final = re.compile(b"fedjob-[a-z-]+|content-(type|length|range)|accept-ranges|etag")
 
 _log = logging.getLogger(__name__)
@@ -63,9 +70,9 @@ class Passage:
 
     url: str
     authority: str | None
-    """Of the pod that `url` names, if the job has TLS."""
+    """The CA certificate that verifies the pod at `url`, if the job has TLS."""
     token: str = field(repr=False)
-    """For the member's registration."""
+    """The token that the hub adds when the member registers with the aggregator."""
 
 
 class Forwarder:
@@ -92,28 +99,29 @@ class Forwarder:
         answer = None
         try:
             job, target = _target(scope)
-            shown = _pass_of(request)
-            answer = _Answer(send, partial(self._admit, job, shown))
-            passage = self._admit(job, shown)
-            with self._counted(shown):
+            member_pass = _pass_of(request)
+            answer = _Answer(send, partial(self._admit, job, member_pass))
+            passage = self._admit(job, member_pass)
+            with self._counted(member_pass):
                 await self._forward(request, passage, target, answer)
         except Refusal as refusal:
             if answer is None or not answer.has_begun:
-                await problem(refusal)(scope, receive, send)
+                error_response = problem(refusal)
+                await error_response(scope, receive, send)
         except (aiohttp.ClientError, TimeoutError) as error:  # the server closes the connection; the member resumes
             _log.info("the answer to %s broke off: %r", quote(scope["path"]), error)
 
     @contextmanager
-    def _counted(self, shown: str) -> Iterator[None]:
-        if self._open[shown] >= MAX_OPEN_REQUESTS:
+    def _counted(self, member_pass: str) -> Iterator[None]:
+        if self._open[member_pass] >= MAX_OPEN_REQUESTS:
             raise Refusal(ErrorCode.UNAVAILABLE, f"this member has {MAX_OPEN_REQUESTS} open requests; try again")
-        self._open[shown] += 1
+        self._open[member_pass] += 1
         try:
             yield
         finally:
-            self._open[shown] -= 1
-            if not self._open[shown]:
-                del self._open[shown]
+            self._open[member_pass] -= 1
+            if not self._open[member_pass]:
+                del self._open[member_pass]
 
     async def _forward(self, request: Request, passage: Passage, target: str, send: Send) -> None:
         if (length := int(request.headers.get("Content-Length", "0"))) > MAX_BODY_BYTES:
@@ -143,7 +151,9 @@ class _Answer:
         if is_start:
             if HTTPStatus.MULTIPLE_CHOICES <= message["status"] < HTTPStatus.BAD_REQUEST:
                 raise Refusal(ErrorCode.UNAVAILABLE, "the address of the job's aggregator answers with a redirect")
-            message["headers"] = [header for header in message["headers"] if _ANSWER_HEADERS.fullmatch(header[0])]
+            message["headers"] = [
+                (name, value) for name, value in message["headers"] if _ANSWER_HEADERS.fullmatch(name)
+            ]
             self.has_begun = True
         async with asyncio.timeout(SILENCE_SECONDS):
             await self._send(message)
@@ -153,14 +163,16 @@ def _target(scope: Scope) -> tuple[str, str]:
     """Return the job of a request, and its path and query at the aggregator."""
     query = scope["query_string"]
     pattern = _TARGETS.get(scope["method"])
-    asked = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
+    asked = scope["raw_path"].decode("latin-1")
+    if query:
+        asked += "?" + query.decode("latin-1")
     if pattern is None or (match := pattern.fullmatch(asked)) is None:
         raise Refusal(ErrorCode.NOT_FOUND, f"{scope['method']} {quote(asked)} is not a route of members")
     return match[1], match[2]
 
 
 def _pass_of(request: Request) -> str:
-    if shown := request.headers.get(SITE_HEADER):
-        return shown
+    if member_pass := request.headers.get(SITE_HEADER):
+        return member_pass
     remedy = "upgrade fedjob-client, ask the coordinator for an invitation, and run `fedjob-client join`"
     raise Refusal(ErrorCode.BAD_TOKEN, f"this is the hub of a federation, and {SITE_HEADER} is missing: {remedy}")

@@ -3,6 +3,10 @@
 The hub is the server of a federation. The operator *announces* a job there, with its *analysis*: the description of
 what it would do at the sites. Each site decides on exactly that analysis. Everything here is pure; the hub's state
 stores the results.
+
+``members`` are the federation's sites, with the *list of keys* of those that have joined. A decision also names that
+list, since secure aggregation relies on it. A job is *admitted* at a site once it may run there; the site's *agent*
+then starts a client for it. A site's *offer* describes its data, with the units of measurement of its columns.
 """
 
 from collections.abc import Mapping
@@ -23,7 +27,8 @@ from fedjob_protocol._federation.units import unit_conflicts
 from fedjob_protocol._privacy.settings import secure_aggregation
 
 HUB_VERDICTS: Final = frozenset({Verdict.NOT_JOINED, Verdict.UNANSWERED, Verdict.REMOVED})
-_OUT: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
+"""The verdicts that only the hub may give, never a site."""
+_EXCLUDING_VERDICTS: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
 FILES_TIME: Final = timedelta(days=7)
 """Time after its end for which a job keeps its files, and longer while a site lacks its results."""
 JOB_TIME: Final = timedelta(days=90)
@@ -36,7 +41,7 @@ class SiteDecision:
 
     decision: Decision
     since: int
-    """As in the site's enrolment."""
+    """The version of the list of keys in which the site joined. It tells the site from an earlier one of its name."""
     approved: str | None = None
     """The analysis whose results it gets: approved before the job's end, and not rejected until then."""
     has_results: bool = False
@@ -54,14 +59,16 @@ class HubJob:
     """Start of its state."""
     analysis: JobScope
     term: int = 0
+    """A number that rises when another operator takes the job over. Announcements with a lower one are refused."""
     state: JobState = JobState.ACTIVE
     message: str = ""
     aggregator: Upstream | None = None
     model: str | None = None
     """Digest of the final model."""
     keys: KeyList | None = None
-    """The list at its first admission."""
+    """The list of keys at its first admission, which it keeps from then on."""
     held: frozenset[str] = frozenset()
+    """The sites at which it is admitted."""
     begun: frozenset[str] = frozenset()
     """The sites that were ever admitted."""
     without_offer: frozenset[str] = frozenset()
@@ -85,6 +92,7 @@ class HubJob:
 
     @cached_property
     def _needed_keys(self) -> Mapping[str, str] | None:
+        """The key that each site must still have, while a job with secure aggregation is under way."""
         is_secure = secure_aggregation(self.analysis.config.privacy) is not None
         return self.keys.parties if self.keys and is_secure and not self.has_ended else None
 
@@ -116,7 +124,7 @@ class HubJob:
         return tuple(info for name, info in self.stored.items() if name is not JobFile.CODE)
 
     def keys_digest(self, members: Membership) -> str:
-        """Return the list of keys that decisions must name."""
+        """Return the digest of the list of keys that decisions must name."""
         return self._pinned_digest or members.keys_digest
 
     def decision_of(self, site: str, members: Membership) -> SiteDecision | None:
@@ -145,7 +153,8 @@ class HubJob:
             return decision.verdict, decision.message
         if site in self.other_units:
             return Verdict.REFUSED, self.other_units[site]
-        if site in self.without_offer and (decision is None or decision.verdict is Verdict.APPROVED):
+        has_no_objection = decision is None or decision.verdict is Verdict.APPROVED
+        if site in self.without_offer and has_no_objection:
             return Verdict.UNANSWERED, "its agent has not published its offer"
         if decision is None or decision.keys != self.keys_digest(members):
             return Verdict.UNANSWERED, ""
@@ -155,16 +164,21 @@ class HubJob:
 
     def approves(self, site: str, members: Membership) -> bool:
         """Return whether a site approves this analysis, with these keys."""
-        return self.verdict(site, members)[0] is Verdict.APPROVED
+        verdict, _ = self.verdict(site, members)
+        return verdict is Verdict.APPROVED
 
     def runs_at(self, site: str, members: Membership) -> bool:
-        """Return whether a site is to run its member."""
+        """Return whether a site is to run its client for this job."""
         return site in self.held and self.approves(site, members)
 
     def needs_key_of(self, site: str, members: Membership) -> bool:
         """Return whether a site takes part, or may still enter the job's secure sums with its present key."""
-        is_listed = self._needed_keys is not None and site in self.analysis.sites
-        return site in self.held or (is_listed and self.verdict(site, members)[0] not in _OUT)
+        if site in self.held:
+            return True
+        if self._needed_keys is None or site not in self.analysis.sites:
+            return False
+        verdict, _ = self.verdict(site, members)
+        return verdict not in _EXCLUDING_VERDICTS
 
     def demand(self, members: Membership) -> Demand:
         """Return the facts that its admission depends on."""
@@ -181,20 +195,22 @@ class HubJob:
     def owes(self, site: str, members: Membership) -> bool:
         """Return whether a site has yet to fetch the results."""
         decided = self.decision_of(site, members)
-        return bool(decided and not decided.has_results and decided.approved == self.digest and self.results)
+        if decided is None or decided.approved != self.digest:
+            return False
+        return bool(self.results) and not decided.has_results
 
-    def announce(self, told: Announcement, now: datetime) -> "HubJob":
+    def announce(self, announcement: Announcement, now: datetime) -> "HubJob":
         """Apply an announcement."""
-        _check(told, self.term)
+        _check_announcement(announcement, self.term)
         job = self
-        if told.analysis.digest != self.digest:
-            job = _without_results(replace(job, analysis=told.analysis, held=frozenset()))
-        job = job.enter(told.state, told.message, now)
-        if told.state is JobState.COMPLETE and told.model and told.model.digest != job.model:
+        if announcement.analysis.digest != self.digest:
+            job = _without_results(replace(job, analysis=announcement.analysis, held=frozenset()))
+        job = job.enter(announcement.state, announcement.message, now)
+        if announcement.state is JobState.COMPLETE and announcement.model and announcement.model.digest != job.model:
             files = {name: info for name, info in job.stored.items() if info.name != JobFile.MODEL}
-            job = replace(_with_files(job, files), model=told.model.digest)
-        aggregator = told.aggregator if told.state is JobState.ACTIVE else None
-        return replace(job, term=told.term, aggregator=aggregator, is_deleted=False)
+            job = replace(_with_files(job, files), model=announcement.model.digest)
+        aggregator = announcement.aggregator if announcement.state is JobState.ACTIVE else None
+        return replace(job, term=announcement.term, aggregator=aggregator, is_deleted=False)
 
     def enter(self, state: JobState, message: str, now: datetime) -> "HubJob":
         """Change the state. The message of an active job is dropped: each new one would wake all its sites."""
@@ -202,8 +218,9 @@ class HubJob:
         if state is self.state:
             return job
         job = replace(job, state=state, changed_at=now, held=frozenset(), aggregator=None)
-        # Reports arrive before the job's end is announced, and its lease may end in between.
-        keeps_results = state is JobState.COMPLETE or (state is JobState.PAUSED and not self.has_ended)
+        # Reports arrive before the job's end is announced. If that comes late, the hub pauses the job in between.
+        pauses_before_end = state is JobState.PAUSED and not self.has_ended
+        keeps_results = state is JobState.COMPLETE or pauses_before_end
         return job if keeps_results else _without_results(job)
 
     def delete(self, now: datetime) -> "HubJob":
@@ -232,7 +249,8 @@ class HubJob:
     def add_file(self, info: FileInfo) -> "HubJob":
         """List a file, if it is the one that was announced."""
         name = JobFile(info.name)
-        wanted = {JobFile.CODE: self.analysis.code, JobFile.MODEL: self.model}.get(name, info.digest)
+        announced_digests = {JobFile.CODE: self.analysis.code, JobFile.MODEL: self.model}
+        wanted = announced_digests.get(name, info.digest)  # reports are not announced, so any content is taken
         if wanted is None:
             raise Refusal(ErrorCode.BAD_REQUEST, f"job {self.name} has no {name}; announce its digest first")
         if wanted != info.digest:
@@ -240,7 +258,7 @@ class HubJob:
         return self if self.files.get(name) == info else _with_files(self, {**self.stored, name: info})
 
     def prune(self, members: Membership, now: datetime) -> "HubJob | None":
-        """Return what is kept of it."""
+        """Return the job, without its files once they have expired; ``None`` if it can be forgotten."""
         age = now - self.changed_at
         if self.state is not JobState.ACTIVE and age >= JOB_TIME:
             return None
@@ -256,20 +274,21 @@ def _without_results(job: HubJob) -> HubJob:
 
 
 def _with_files(job: HubJob, files: Mapping[JobFile, FileInfo]) -> HubJob:
+    """Replace a job's files. Every site then has to fetch the results again."""
     decisions = {site: replace(decision, has_results=False) for site, decision in job.decisions.items()}
     return replace(job, files=files, decisions=decisions, is_pruned=False)
 
 
-def _check(told: Announcement, term: int) -> None:
-    sites = told.analysis.sites
-    if told.term < term:
-        stale_term = f"term {told.term} is over: the job was announced in term {term}"
+def _check_announcement(announcement: Announcement, term: int) -> None:
+    sites = announcement.analysis.sites
+    if announcement.term < term:
+        stale_term = f"term {announcement.term} is over: the job was announced in term {term}"
         remedy = "if it was restored from a backup and runs nowhere else, restart it until it has reached that term"
         raise Refusal(ErrorCode.STALE_TERM, f"{stale_term}; {remedy}")
     if len(set(sites)) < len(sites):
         raise Refusal(ErrorCode.BAD_REQUEST, "analysis.sites: a site is listed twice")
-    if told.analysis.min_sites > len(sites):
-        problem = f"the job needs {told.analysis.min_sites} sites, but lists {len(sites)}"
+    if announcement.analysis.min_sites > len(sites):
+        problem = f"the job needs {announcement.analysis.min_sites} sites, but lists {len(sites)}"
         raise Refusal(ErrorCode.BAD_REQUEST, f"analysis.minSites: {problem}")
-    if told.model and told.model.digest is None:
+    if announcement.model and announcement.model.digest is None:
         raise Refusal(ErrorCode.BAD_REQUEST, "model.digest is missing; the hub verifies the model with it")

@@ -1,7 +1,8 @@
 """The keys of a hub, and the chain of its identities, each signed by the one before.
 
 An *identity* is what sites know of the federation's hub: its address and its keys. When the hub moves or rotates its
-keys, a site that trusts an earlier identity can follow the chain to the current one.
+keys, a site that trusts an earlier identity can follow the chain to the current one. The *authority* is the hub's own
+certificate authority for TLS.
 """
 
 import secrets
@@ -16,7 +17,7 @@ from fedjob_protocol._federation.keys import HubIdentity
 from fedjob_protocol._privacy.identities import IdentityKey
 
 MAX_IDENTITIES: Final = 1000
-"""As many as a challenge can carry."""
+"""As many as fit into the hub's answer at a login, which has the whole chain."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,12 +50,13 @@ class Keyring:
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        """The names for its certificate. Sites learn of a new address at an earlier one."""
+        """All host names that the hub has had. Its certificate needs them, as sites learn of a move at the old one."""
         return tuple(dict.fromkeys(urlsplit(identity.url).hostname or "" for identity in reversed(self.history)))
 
     def move(self, url: str, *, has_authority: bool) -> "Keyring":
         """Return the keyring for an address and a kind of TLS; this same object if neither has changed."""
-        if (url, has_authority) == (self.identity.url, self.identity.authority is not None):
+        had_authority = self.identity.authority is not None
+        if url == self.identity.url and has_authority == had_authority:
             return self
         return self._sign_over(self, url, has_authority=has_authority)
 
@@ -64,6 +66,7 @@ class Keyring:
         return self._sign_over(new, self.identity.url, has_authority=self.identity.authority is not None)
 
     def _sign_over(self, new: "Keyring", url: str, *, has_authority: bool) -> "Keyring":
+        """Return ``new`` with one more identity, which this keyring's key signs."""
         if len(self.history) >= MAX_IDENTITIES:
             problem = f"the hub has had {MAX_IDENTITIES} keys and addresses, which is the limit"
             raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; keep the current ones, or create a new federation")
@@ -77,7 +80,8 @@ class Keyring:
 def advice_after_move(old: HubIdentity, new: HubIdentity) -> str:
     """Say what has changed, and what the sites have to do."""
     rejoin = "each site needs a new invitation, and joins again with its state folder; then all confirm the new code"
-    if (old.authority, urlsplit(old.url).scheme) == (new.authority, urlsplit(new.url).scheme):
+    has_same_tls = old.authority == new.authority and urlsplit(old.url).scheme == urlsplit(new.url).scheme
+    if has_same_tls:
         change = f"the hub's address has changed from {old.url} to {new.url}"
         return f"{change}. Sites follow by themselves while the old address leads here; otherwise {rejoin}"
     return f"the hub has changed from {_described(old)} to {_described(new)}. Sites cannot verify that: {rejoin}"

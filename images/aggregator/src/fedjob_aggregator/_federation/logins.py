@@ -1,7 +1,10 @@
 """Challenges, and the credentials of agents and members. Nothing is remembered about a caller without a site's key.
 
 A site's *agent* logs in at the federation's hub by signing a *challenge*, and gets a credential. A *member* is the
-client that the agent starts for one job; its *pass* is valid only for that job.
+client that the agent starts for one job; its *pass* is valid only for that job. ``shown`` is the credential or pass
+that a caller has sent, and ``members`` has the federation's sites with their keys and secrets.
+
+A challenge is ``EXPIRY/RANDOM:MAC``, and a credential or pass is ``SITE:MAC``, so neither has to be stored when issued.
 """
 
 import hmac
@@ -28,12 +31,13 @@ class Logins:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._began = clock()
-        self._secret = secrets.token_hex(32)  # a restart forgets the used challenges, so it ends all
+        self._secret = secrets.token_hex(32)  # a restart forgets the used challenges, so it must invalidate them all
         self._used: dict[str, float] = {}
 
     def challenge(self, keyring: Keyring, nonce: str) -> Challenge:
         """Return a challenge, with the proof of the hub's key."""
-        text = self._sealed(f"{self._clock() - self._began + CHALLENGE_SECONDS:.3f}/{secrets.token_hex(16)}")
+        expiry = self._clock() - self._began + CHALLENGE_SECONDS
+        text = self._with_mac(f"{expiry:.3f}/{secrets.token_hex(16)}")
         signature = keyring.key.sign(challenge_statement(keyring.identity.id, nonce, text))
         return Challenge(challenge=text, history=keyring.history, signature=signature)
 
@@ -45,22 +49,31 @@ class Logins:
         """
         now = self._clock() - self._began
         text = request.challenge
-        expiry = float(text.partition("/")[0]) if same_secret(self._sealed(text.partition(":")[0]), text) else now
-        if expiry <= now or text in self._used:
+        expiry = self._expiry_of(text)
+        if expiry is None or expiry <= now or text in self._used:
             raise Refusal(ErrorCode.BAD_TOKEN, "the challenge was used or has expired; ask for a new one")
         key = members.enrolment(request.site).key
         if not is_signed_by(key, login_statement(hub, request.site, text), request.signature):
             remedy = "use the --state-dir with which it has joined last, or ask the coordinator for a new invitation"
             raise Refusal(ErrorCode.FORBIDDEN, f"the hub knows another key for {request.site}; {remedy}")
-        self._used = {used: until for used, until in self._used.items() if until > now} | {text: expiry}
+        self._used = {used: until for used, until in self._used.items() if until > now}
+        self._used[text] = expiry
         return Session(credential=site_credential(members, request.site))
 
-    def _sealed(self, text: str) -> str:
+    def _expiry_of(self, challenge: str) -> float | None:
+        """Return the time in a challenge; ``None`` unless this process has issued it."""
+        content, _, _ = challenge.partition(":")
+        if not same_secret(self._with_mac(content), challenge):
+            return None
+        expiry, _, _ = content.partition("/")
+        return float(expiry)
+
+    def _with_mac(self, text: str) -> str:
         return f"{text}:{_mac(self._secret, text)}"
 
 
 def site_credential(members: Membership, site: str, job: HubJob | None = None) -> str:
-    """Return the credential of a site's agent, or the pass of its member for one analysis of one job."""
+    """Return the credential of a site's agent, or the pass of its member for one job with its present settings."""
     purpose = f"member/{job.uid}/{job.digest}" if job else "agent"
     return f"{site}:{_mac(members.enrolment(site).secret, purpose)}"
 

@@ -2,6 +2,9 @@
 
 The coordinator lists a name and invites it. A site joins with that invitation and its public key, which gives it an
 *enrolment*. Everything here is pure; the hub's state stores the results.
+
+The *list of keys* has the public keys of all sites that have joined, and its *number* rises with each change. Sites
+*confirm* it by comparing a short code. A *succession* is a change of a site's key, signed with the old and the new one.
 """
 
 import hashlib
@@ -28,13 +31,14 @@ class Enrolment:
     key: str
     successions: tuple[Succession, ...] = ()
     since: int
-    """Number of the list that it entered. Offers and decisions with another one are those of a predecessor."""
+    """Number of the list that it entered. Records with another number belong to an earlier site of this name."""
     secret: str = field(repr=False)
-    """Key of its credential and passes, which end with it."""
+    """The secret from which its credentials are derived. Replacing it revokes them."""
     invitation: str
-    """Hash of the one that it has used."""
+    """Hash of the invitation that it has used."""
     version: str | None = None
     confirmed: str | None = None
+    """Digest of the list of keys that it has confirmed."""
     max_jobs: int | None = None
     last_contact: datetime | None = None
 
@@ -45,7 +49,7 @@ class ListedSite:
 
     enrolment: Enrolment | None = None
     invitation: str | None = None
-    """Hash of the unused one."""
+    """Hash of its unused invitation."""
     invited_until: datetime | None = None
     has_left: bool = False
 
@@ -60,7 +64,7 @@ class Membership:
 
     hub: str
     number: int = 0
-    """Of the list of keys."""
+    """The number of the list of keys."""
     sites: Mapping[str, ListedSite] = field(default_factory=dict)
 
     @cached_property
@@ -79,7 +83,7 @@ class Membership:
 
     @cached_property
     def keys_digest(self) -> str:
-        """Its digest."""
+        """The digest of the newest list of keys."""
         return self.keys.digest
 
     def enrolment(self, name: str) -> Enrolment:
@@ -103,7 +107,12 @@ class Membership:
         site = self.sites[name]
         until = site.invited_until if site.is_invited(now) else None
         if (enrolment := site.enrolment) is None:
-            state = SiteState.LEFT if site.has_left else SiteState.INVITED if until else SiteState.LISTED
+            if site.has_left:
+                state = SiteState.LEFT
+            elif until:
+                state = SiteState.INVITED
+            else:
+                state = SiteState.LISTED
             return SiteView(name=name, state=state, invited_until=until)
         return SiteView(
             name=name,
@@ -116,33 +125,36 @@ class Membership:
         )
 
     def keep_only(self, names: Iterable[str]) -> "Membership":
-        """List new names at the end and remove all others. The order stays, since the sites' code depends on it."""
+        """List new names at the end and remove all others. The order stays: the confirmed code depends on it."""
         wanted = {name: self.sites.get(name, ListedSite()) for name in names}
-        return self._with({name: site for name, site in self.sites.items() if name in wanted} | wanted)
+        in_old_order = {name: site for name, site in self.sites.items() if name in wanted}
+        return self._with_sites(in_old_order | wanted)
 
     def invite(self, name: str, secret: str, now: datetime) -> "Membership":
         """Replace a site's invitation. It keeps its key until it uses the new one."""
         until = now + INVITATION_TIME
         site = ListedSite(enrolment=self.joined.get(name), invitation=_hashed(secret), invited_until=until)
-        return self._with({**self.sites, name: site})
+        return self._with_sites({**self.sites, name: site})
 
     def join(self, request: Join, secret: str, now: datetime) -> "Membership":
         """Use up an invitation; ``secret`` is for the site's credentials."""
         name = request.site
-        shown = _hashed(request.secret)
+        invitation_hash = _hashed(request.secret)
         before = self.joined.get(request.site)
         if not is_signed_by(request.key, join_statement(self.hub, name, request.secret), request.signature):
             raise Refusal(ErrorCode.FORBIDDEN, f"the request is not signed by its key for this federation; {_REMEDY}")
-        if before and same_secret(before.invitation, shown):
-            if before.key == request.key:
+        if before and same_secret(before.invitation, invitation_hash):
+            if before.key == request.key:  # a repetition of the request with which it joined
                 return self
             problem = f"the invitation of {name} was already used, with another key"
             raise Refusal(ErrorCode.FORBIDDEN, f"{problem}; {_REMEDY}, and say so if that was not you")
-        self._check_invitation(name, shown, now)
-        if before and before.key == request.key:
-            return self.update({name: replace(before, secret=secret, invitation=shown)}, uses_invitation=True)
+        self._check_invitation(name, invitation_hash, now)
+        if before and before.key == request.key:  # the same site joins again, and keeps its decisions
+            return self.update({name: replace(before, secret=secret, invitation=invitation_hash)}, uses_invitation=True)
         self._check_unused(request.key, [other for other in self.joined if other != name])
-        new = Enrolment(key=request.key, since=self.number + 1, secret=secret, invitation=shown, last_contact=now)
+        new = Enrolment(
+            key=request.key, since=self.number + 1, secret=secret, invitation=invitation_hash, last_contact=now
+        )
         return self.update({name: new}, uses_invitation=True)
 
     def change_key(self, name: str, change: Succession, secret: str) -> "Membership":
@@ -156,28 +168,31 @@ class Membership:
 
     def leave(self, name: str) -> "Membership":
         """Drop a site's key and invitation. Its name stays, so that the coordinator sees it."""
-        return self._with({**self.sites, name: ListedSite(has_left=True)})
+        return self._with_sites({**self.sites, name: ListedSite(has_left=True)})
 
     def update(self, enrolments: Mapping[str, Enrolment], *, uses_invitation: bool = False) -> "Membership":
         """Replace the enrolments of listed sites."""
-        changed = {
-            name: replace(ListedSite() if uses_invitation else self.sites[name], enrolment=enrolment)
-            for name, enrolment in enrolments.items()
-        }
-        return self._with({**self.sites, **changed})
+        changed = {}
+        for name, enrolment in enrolments.items():
+            if uses_invitation:
+                changed[name] = ListedSite(enrolment=enrolment, invitation=None)
+            else:
+                changed[name] = replace(self.sites[name], enrolment=enrolment)
+        return self._with_sites({**self.sites, **changed})
 
-    def _with(self, sites: Mapping[str, ListedSite]) -> "Membership":
+    def _with_sites(self, sites: Mapping[str, ListedSite]) -> "Membership":
         if len(sites) > MAX_SITES:
             raise Refusal(ErrorCode.BAD_REQUEST, f"a federation has at most {MAX_SITES} sites; remove one first")
         keys = {name: site.enrolment.key for name, site in sites.items() if site.enrolment}
         is_new_list = keys != {name: enrolment.key for name, enrolment in self.joined.items()}
-        return replace(self, sites=sites, number=self.number + is_new_list)
+        number = self.number + 1 if is_new_list else self.number
+        return replace(self, sites=sites, number=number)
 
-    def _check_invitation(self, name: str, shown: str, now: datetime) -> None:
+    def _check_invitation(self, name: str, invitation_hash: str, now: datetime) -> None:
         site = self.sites.get(name)
         if site is None or site.has_left:
             problem = f"is not valid: {name} {self.absence(name)}"
-        elif not same_secret(shown, site.invitation):
+        elif not same_secret(invitation_hash, site.invitation):
             problem = "is not valid: it is damaged, or a newer one has replaced it"
         elif not site.is_invited(now):
             problem = f"expired on {site.invited_until:%Y-%m-%d at %H:%M %Z}"
@@ -187,7 +202,9 @@ class Membership:
 
     def _check_unused(self, key: str, names: Iterable[str], code: ErrorCode = ErrorCode.FORBIDDEN) -> None:
         for name in names:
-            if key in (self.joined[name].key, *(succession.old for succession in self.joined[name].successions)):
+            enrolment = self.joined[name]
+            earlier_keys = [succession.old for succession in enrolment.successions]
+            if key == enrolment.key or key in earlier_keys:
                 raise Refusal(code, f"{name} has or had this key; each site needs its own key, in its own --state-dir")
 
 

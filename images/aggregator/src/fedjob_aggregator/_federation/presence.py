@@ -1,7 +1,7 @@
 """The polls of a site's agent, from which the hub knows whether the site is connected.
 
 A site opens no port. Its *agent* keeps a request waiting at the federation's hub, which answers it early when there is
-news.
+news. The answer is a *notice*, which lists the site's jobs. A *boot id* identifies one start of an agent.
 """
 
 import asyncio
@@ -25,13 +25,14 @@ class Presence:
 
     boot_id: str | None = None
     replaced: deque[str] = field(default_factory=lambda: deque(maxlen=MAX_REPLACED))
+    """The boot ids of the site's earlier agents, which may no longer poll."""
     polls: int = 0
     """Number of the latest poll."""
     connected_until: float = -math.inf
-    """In monotonic seconds."""
+    """The time on the monotonic clock until which the site counts as connected."""
     last_contact: datetime | None = None
     notice: Notice | None = None
-    """The current one, if it is known."""
+    """The cached notice; ``None`` if it has to be built again."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def begin(self, poll: AgentPoll, now: datetime) -> int:

@@ -1,6 +1,8 @@
 """Start and run the hub, the server of a federation, for ``fedjob-aggregator hub``.
 
-One event loop serves two ports: a public one for the sites, and one for the coordinator and the operator.
+One event loop serves two ports: a public one for the sites, and one for the coordinator and the operator. On the public
+port, the hub answers each site's *agent* itself. Requests of *members*, the clients that sites run for a job, are
+forwarded to that job's aggregator.
 """
 
 import asyncio
@@ -63,35 +65,38 @@ class HubServer:
         timing: Timing | None = None,
     ) -> None:
         settings.check()
-        pod = PodTls.read(environment, is_required=settings.require_tls)
-        admin_tls = pod.serving() if pod else None
+        pod_tls = PodTls.read(environment, is_required=settings.require_tls)
+        admin_tls = pod_tls.serving() if pod_tls else None
         self._tls = _public_tls(settings)
         self._ready = ready
         self._token = environment.get(TOKEN_VARIABLE) or secrets.token_hex(32)
         timing = timing or Timing(lease_seconds=settings.lease_seconds or LEASE_SECONDS)
         with ExitStack() as opened:  # the folder comes last: a start that fails must not change the hub's identity
-            self._listen(settings, opened, has_pod_tls=pod is not None)
-            opened.callback((folder := HubFolder(settings.folder)).close)
+            self._listen(settings, opened, has_pod_tls=pod_tls is not None)
+            folder = HubFolder(settings.folder)
+            opened.callback(folder.close)
             name = settings.name
             url = settings.public_url
             self.state = HubState(folder, name, url, has_authority=settings.has_authority, timing=timing)
             if self._tls:
                 self._tls.load(self.state)
-            if not environment.get(TOKEN_VARIABLE):
+            if not environment.get(TOKEN_VARIABLE):  # the coordinator reads the generated token from the folder
                 access = HubAccess(url=self._admin_url, token=self._token)
                 write_durably(folder.path / ACCESS_FILE, [access.model_dump_json(by_alias=True).encode()])
-            self.close = opened.pop_all().close
+            self.close = opened.pop_all().close  # the start has succeeded, so all stays open until then
         sites = SiteService(self.state)
         self._admin = AdminService(self.state, self._tls)
         self._forwarder = Forwarder(sites.admit)
-        public = [agent_routes(sites), login_routes(sites), _probes()]
-        self._site_app = Application(TITLE, public, lambda *_: None, is_documented=False)  # each route checks
-        managing = [job_routes(self._admin), federation_routes(self._admin), _probes()]
-        admin_app = Application(TITLE, managing, self._check_token, is_documented=False)
+        site_routers = [agent_routes(sites), login_routes(sites), _health_routes()]
+        # The public port has no common check of credentials: each route makes its own.
+        self._site_app = Application(TITLE, site_routers, lambda *_: None, is_documented=False)
+        admin_routers = [job_routes(self._admin), federation_routes(self._admin), _health_routes()]
+        admin_app = Application(TITLE, admin_routers, self._check_token, is_documented=False)
         config = server_config(admin_app, AggregatorProtocol, tls=admin_tls)
         self.http = HttpServer(config, started=self._started, stopping=self._stopping)
 
     def _listen(self, settings: HubSettings, opened: ExitStack, *, has_pod_tls: bool) -> None:
+        """Open both ports. Without ``--insecure``, one without TLS must not be reachable from other machines."""
         if not settings.is_https:
             check_reach(settings.public_host, f"{settings.url} is not encrypted", is_insecure=settings.insecure)
         if not has_pod_tls:
@@ -104,10 +109,13 @@ class HubServer:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request to the public port."""
         is_of_member = scope["path"].startswith(MEMBERS_ROOT.format(job=""))
-        await (self._forwarder if is_of_member else self._site_app)(scope, receive, send)
+        if is_of_member:
+            await self._forwarder(scope, receive, send)
+        else:
+            await self._site_app(scope, receive, send)
 
     def tick(self) -> None:
-        """Apply the passing of time."""
+        """Renew the certificate if it is due, and let invitations, connections and unannounced jobs expire."""
         if self._tls:
             self._tls.renew(self.state)
         with suppress(Refusal):  # the disk's error is logged, and the next tick tries again
@@ -118,8 +126,10 @@ class HubServer:
             raise Refusal(ErrorCode.BAD_TOKEN, f"{TOKEN_HEADER} is missing or not valid for this hub")
 
     async def _started(self) -> None:
+        """Add the public port to the running server, with this object as its application."""
         protocol = partial(AggregatorProtocol, server_config(self), self.http.server_state, {})
-        address = host_and_port(*self.public_socket.getsockname()[:2])
+        host, port, *_ = self.public_socket.getsockname()
+        address = host_and_port(host, port)
         public = await asyncio.get_running_loop().create_server(
             protocol,
             sock=self.public_socket,
@@ -159,7 +169,7 @@ def _public_tls(settings: HubSettings) -> PublicTls | None:
         raise HubSettingsError(f"--tls-cert {settings.tls_cert} cannot be used: {error}; {remedy}") from error
 
 
-def _probes() -> APIRouter:
+def _health_routes() -> APIRouter:
     router = APIRouter()
 
     @router.get(HEALTH_PATH, **described(Status))

@@ -70,7 +70,7 @@ class HubSettings(CommandSettings):
 
     @property
     def has_tls(self) -> bool:
-        """True if the public port does."""
+        """True if the hub's port for sites uses TLS itself, and does not leave that to a proxy."""
         return self.is_https and not self.plain
 
     @property
@@ -81,12 +81,17 @@ class HubSettings(CommandSettings):
     @property
     def public_host(self) -> str:
         """The address of the public port."""
-        default = "127.0.0.1" if self.plain else "::" if socket.has_dualstack_ipv6() else ALL_IPV4
-        return self.host or _loopback(self.url) or default
+        if self.host:
+            return self.host
+        if loopback := _loopback(self.url):
+            return loopback
+        if self.plain:  # only a proxy on this machine should reach a port without TLS
+            return "127.0.0.1"
+        return "::" if socket.has_dualstack_ipv6() else ALL_IPV4
 
     @property
     def public_port(self) -> int:
-        """Its number."""
+        """The number of the public port."""
         if self.port is not None:
             return self.port
         default_port = 443 if self.is_https else 80
@@ -128,4 +133,5 @@ def _loopback(url: str) -> str | None:
     try:
         return host if ipaddress.ip_address(host).is_loopback else None
     except ValueError:
-        return "127.0.0.1" if host.rpartition(".")[2] == "localhost" else None
+        is_localhost = host == "localhost" or host.endswith(".localhost")
+        return "127.0.0.1" if is_localhost else None

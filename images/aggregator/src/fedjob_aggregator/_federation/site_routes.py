@@ -2,7 +2,10 @@
 
 A site's *agent* joins, logs in, publishes its offer of data, polls for jobs, and fetches their files. This port is
 public, so the routes that precede a login are kept apart. The traffic of running jobs is forwarded, and has no routes
-here.
+here. `described` and `described_as` only add to the OpenAPI document.
+
+A *notice* lists a site's jobs, and a job's *analysis* describes what it would do at the sites. The *catalogue* has the
+offers of all sites.
 """
 
 from typing import Final, TypeVar
@@ -64,12 +67,13 @@ def login_routes(service: SiteService) -> APIRouter:
     @router.put(routes.KEY_PATH, **described_as(None, takes=Succession))
     async def change_key(request: Request) -> Response:
         """Replace the site's key between its jobs. That ends its credential."""
-        service.change_key(_shown(request), await read(request, Succession))
+        service.change_key(_credential(request), await read(request, Succession))
         return Response(status_code=204)
 
     @router.post(REGISTER_PATH, include_in_schema=False)
     @router.post("/client", include_in_schema=False)
     async def register(_request: Request) -> Response:
+        # A client that takes the hub for an aggregator registers here.
         remedy = f"upgrade to fedjob {__version__} or later, and run `fedjob-client join` with an invitation"
         raise Refusal(ErrorCode.FORBIDDEN, f"this is the hub of a federation; {remedy} from its coordinator")
 
@@ -83,54 +87,57 @@ def agent_routes(service: SiteService) -> APIRouter:
     rate = RateLimit(service.state.timing.clock)
     wait = parameter("wait", "query", f"Seconds to wait for a new notice, at most {POLL_SECONDS:g}.")
 
-    def counted(request: Request) -> str:
-        rate.count(site := service.site_of(_shown(request)))
+    def authenticate_and_count(request: Request) -> str:
+        site = service.site_of(_credential(request))
+        rate.count(site)
         return site
 
     @router.put(routes.POLL_PATH, **described(Notice, takes=AgentPoll, parameters=[wait]))
     async def poll(request: Request) -> Response:
         """Record the site's state and decisions, and return its jobs."""
-        counted(request)
-        told = await read_message(request, AgentPoll, limit=MAX_AGENT_BYTES)
+        authenticate_and_count(request)
+        agent_poll = await read_message(request, AgentPoll, limit=MAX_AGENT_BYTES)
         seconds = wait_seconds(request, POLL_SECONDS)
-        return answer(await while_connected(request, service.poll(_shown(request), told, seconds)))
+        return answer(await while_connected(request, service.poll(_credential(request), agent_poll, seconds)))
 
     @router.delete(routes.POLL_PATH, **described_as(None))
     async def leave(request: Request) -> Response:
         """Leave the federation."""
-        service.leave(_shown(request))
+        service.leave(_credential(request))
         return Response(status_code=204)
 
     @router.get(routes.KEYS_PATH, **described(KeyList))
     async def list_keys(request: Request) -> Response:
         """Return the newest list of keys."""
-        counted(request)
+        authenticate_and_count(request)
         return answer(state.members.keys)
 
     @router.put(routes.OFFER_PATH, **described_as(None, takes=SiteOffer))
     async def publish_offer(request: Request) -> Response:
         """Replace the site's part of the catalogue."""
-        counted(request)
+        authenticate_and_count(request)
         offer = await read_message(request, SiteOffer, limit=MAX_AGENT_BYTES)
-        state.save_offer(service.site_of(_shown(request)), offer)  # it may have been removed meanwhile
-        state.settle()
+        site = service.site_of(_credential(request))  # again: it may have been removed while the body arrived
+        state.save_offer(site, offer)
+        state.reconcile_jobs()
         return Response(status_code=204)
 
     @router.get(routes.SITE_ANALYSIS_PATH, **described(JobScope, parameters=[JOB]))
     async def get_analysis(request: Request) -> Response:
         """Return a job's analysis without its defaults, so that an older site only refuses new fields in use."""
-        analysis = state.job(request.path_params["job"], counted(request)).analysis
+        site = authenticate_and_count(request)
+        analysis = state.job(request.path_params["job"], site).analysis
         return Response(analysis.model_dump_json(by_alias=True, exclude_defaults=True), media_type="application/json")
 
     @router.get(routes.SITE_FILE_PATH, **described_as(BYTES, parameters=[JOB, FILE]))
     async def get_file(request: Request) -> Response:
         """Return a file that the site's notice lists, or the part in the header `Range`."""
-        path, info = service.file(_shown(request), request.path_params["job"], request.path_params["file"])
+        path, info = service.file(_credential(request), request.path_params["job"], request.path_params["file"])
         headers = {DIGEST_HEADER: info.digest, "ETag": f'"{info.digest}"', "Cache-Control": "no-store"}
         return FileResponse(path, headers=headers, media_type="application/octet-stream")
 
     return router
 
 
-def _shown(request: Request) -> str:
+def _credential(request: Request) -> str:
     return request.headers.get(routes.SITE_HEADER, "")

@@ -1,7 +1,11 @@
 """Perform the requests of sites at a federation's hub.
 
 A site's *agent* polls for jobs, and reports its decisions on them. It starts a *member*, an ordinary client, for each
-job that runs. Each method raises `Refusal`; ``shown`` is the caller's credential.
+job that runs. Each method raises `Refusal`; ``credential`` is the caller's credential.
+
+A poll is answered with a *notice* of the site's jobs, whose *tag* is a hash of its content. ``state.members`` has the
+sites, each with its *enrolment*: its key and settings. After a change, ``state.reconcile_jobs`` decides again which
+jobs run at which sites.
 """
 
 import math
@@ -29,73 +33,80 @@ class SiteService:
     def __init__(self, state: HubState) -> None:
         self.state = state
 
-    def site_of(self, shown: str) -> str:
+    def site_of(self, credential: str) -> str:
         """Return the site of an agent."""
-        return authenticate(self.state.members, shown)
+        return authenticate(self.state.members, credential)
 
     def join(self, request: Join) -> None:
         """Register a site's key."""
         state = self.state
-        if state.save_members(state.members.join(request, secrets.token_hex(32), state.timing.wall_clock())):
+        with_site = state.members.join(request, secrets.token_hex(32), state.timing.wall_clock())
+        has_changed = state.save_members(with_site)
+        if has_changed:
             state.log("site joined", site=request.site, key=request.key, list=state.members.number)
-        state.settle()
+        state.reconcile_jobs()
 
-    def leave(self, shown: str) -> None:
+    def leave(self, credential: str) -> None:
         """End a site's membership."""
         state = self.state
-        site = self.site_of(shown)
+        site = self.site_of(credential)
         state.save_members(state.members.leave(site))
         state.log("site left", site=site, list=state.members.number)
-        state.settle()
+        state.reconcile_jobs()
 
-    def change_key(self, shown: str, change: Succession) -> None:
+    def change_key(self, credential: str, change: Succession) -> None:
         """Replace a site's key between its jobs."""
         state = self.state
-        enrolment = self.state.members.joined.get(claimed_site(shown))
-        if enrolment and enrolment.successions[-1:] == (change,):
-            return  # the answer was lost, and the change has ended the credential
-        site = self.site_of(shown)
+        enrolment = self.state.members.joined.get(claimed_site(credential))
+        last_change = enrolment.successions[-1] if enrolment and enrolment.successions else None
+        if last_change == change:
+            return  # a retry after a lost answer; the change has revoked the credential that it carries
+        site = self.site_of(credential)
         if running := [job.name for job in state.active_jobs() if job.needs_key_of(site, state.members)]:
             problem = f"{site} cannot change its key while it takes part in {shortened(running, 3)}"
             raise Refusal(ErrorCode.TRAINING_IN_PROGRESS, f"{problem}; try again between jobs")
         state.save_members(state.members.change_key(site, change, secrets.token_hex(32)))
         state.log("key changed", site=site, key=change.new, list=state.members.number)
-        state.settle()
+        state.reconcile_jobs()
 
-    async def poll(self, shown: str, poll: AgentPoll, seconds: float) -> Notice:
+    async def poll(self, credential: str, poll: AgentPoll, seconds: float) -> Notice:
         """Record an agent's state, and wait for a notice that it has not seen."""
         state = self.state
-        site = self.site_of(shown)
+        site = self.site_of(credential)
         if claimed := HUB_VERDICTS.intersection(decision.verdict for decision in poll.decisions.values()):
             raise Refusal(ErrorCode.BAD_REQUEST, f"decisions: only the hub gives the verdict {min(claimed)}")
         presence = state.presence[site]
         clock = state.timing.clock
-        number = presence.begin(poll, state.timing.wall_clock())
+        poll_number = presence.begin(poll, state.timing.wall_clock())
         presence.connected_until = -math.inf if poll.is_stopping else clock() + seconds + LOST_SECONDS
         self._record(site, poll)
 
         def current() -> Notice:
             state.check_running()
-            self.site_of(shown)
+            self.site_of(credential)  # refuses a site that was removed while it waited
             presence.check(poll.boot_id)
             presence.notice = presence.notice or self._notice(site)
             return presence.notice
 
         def has_no_news() -> bool:
-            return current().tag == poll.seen and not poll.is_stopping and presence.polls - number < MAX_OPEN_POLLS
+            is_unchanged = current().tag == poll.seen
+            newer_polls = presence.polls - poll_number
+            return is_unchanged and not poll.is_stopping and newer_polls < MAX_OPEN_POLLS
 
-        grace = RETURN_SECONDS  # if the connection is cut
+        # After the poll, the site counts as connected for a grace period. This one applies if the connection is cut.
+        grace = RETURN_SECONDS
         try:
             await wait_while(has_no_news, presence.changed, seconds)
             grace = LOST_SECONDS
             return current()
         finally:
-            if presence.polls == number:
+            is_latest_poll = presence.polls == poll_number
+            if is_latest_poll:
                 presence.connected_until = min(presence.connected_until, clock() + grace)
 
-    def file(self, shown: str, uid: str, name: str) -> tuple[Path, FileInfo]:
+    def file(self, credential: str, uid: str, name: str) -> tuple[Path, FileInfo]:
         """Return a file that the site may fetch."""
-        site = self.site_of(shown)
+        site = self.site_of(credential)
         job = self.state.job(uid, site)
         for info in job.files_for(site, self.state.members, accepts_code=self._accepts_code(site)):
             if info.name == name:
@@ -119,25 +130,32 @@ class SiteService:
     def _record(self, site: str, poll: AgentPoll) -> None:
         state = self.state
         enrolment = self.state.members.joined[site]
-        told = replace(enrolment, version=poll.version, confirmed=poll.confirmed, max_jobs=poll.max_jobs)
-        if told != enrolment:
-            state.save_members(state.members.update({site: told}))
+        reported = replace(enrolment, version=poll.version, confirmed=poll.confirmed, max_jobs=poll.max_jobs)
+        if reported != enrolment:
+            state.save_members(state.members.update({site: reported}))
         for uid, decision in poll.decisions.items():
             job = state.jobs.get(uid)  # an agent may know of a job that is pruned
-            if job and site in job.analysis.sites and (new := job.decide(site, decision, state.members)) is not job:
-                state.save_job(new, [site])
-                if new.verdict(site, state.members)[0] != job.verdict(site, state.members)[0]:
-                    state.log("site decided", site=site, verdict=decision.verdict, job=job.name, uid=uid)
+            if job is None or site not in job.analysis.sites:
+                continue
+            updated_job = job.decide(site, decision, state.members)
+            is_known_decision = updated_job is job
+            if is_known_decision:
+                continue
+            state.save_job(updated_job, [site])
+            new_verdict, _ = updated_job.verdict(site, state.members)
+            old_verdict, _ = job.verdict(site, state.members)
+            if new_verdict != old_verdict:
+                state.log("site decided", site=site, verdict=decision.verdict, job=job.name, uid=uid)
         if poll.is_stopping or site not in state.connected:
             state.refresh_connected()
-        state.settle()
+        state.reconcile_jobs()
 
     def _notice(self, site: str) -> Notice:
         state = self.state
         jobs = job_notices(state.jobs.values(), site, state.members, accepts_code=self._accepts_code(site))
-        number = state.keyring.identity.number
+        identity_number = state.keyring.identity.number
         keys = state.members.keys_digest
-        return tagged(Notice(tag=UNTAGGED, hub=number, keys=keys, invited=state.invited, jobs=jobs))
+        return tagged(Notice(tag=UNTAGGED, hub=identity_number, keys=keys, invited=state.invited, jobs=jobs))
 
     def _accepts_code(self, site: str) -> bool:
         offer = self.state.offer_of(site)

@@ -1,6 +1,10 @@
 """The state of a running hub: it stores each change, admits jobs, and wakes the requests that the change concerns.
 
 Changes are rare and small, so they are written on the event loop. No request then sees one before it is durable.
+
+The *hub* is a federation's server, and ``members`` are its sites. A site's *offer* describes its data, and its
+*presence* tracks its waiting polls. A job is *admitted* at a site, or *holds* a place there, once it may run there. The
+operator's announcement of a job is a *lease*: the job pauses unless that is renewed.
 """
 
 import asyncio
@@ -41,7 +45,7 @@ class Timing:
 
 
 class HubState:
-    """Creates or resumes the federation in a folder. Call `settle` after the changes of a request.
+    """Creates or resumes the federation in a folder. Call `reconcile_jobs` after the changes of a request.
 
     Raises:
         FolderError: The folder is damaged, newer, or that of another federation.
@@ -60,20 +64,23 @@ class HubState:
         self.presence: defaultdict[str, Presence] = defaultdict(Presence)
         self.connected: frozenset[str] = frozenset()
         self.grants: dict[str, Grant] = {}
+        """For each active job, the sites at which it is admitted, and those that are too busy."""
         self._compared: dict[str, object] = {}
+        """For each active job, the inputs of the last `_compare_offers`."""
         self.job_changed: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
         self.renewed_at = dict.fromkeys(self.jobs, timing.clock())
-        self._is_settled = False
+        self._is_reconciled = False
         self._is_stopping = False
         self._tidied_at = -math.inf
         before = self.keyring
         moved = self.keyring.move(url, has_authority=has_authority)
+        has_moved = moved is not before  # to another URL, or another kind of TLS
         if record is None:
             self.save_keyring(self.keyring, "federation created")
-        elif moved is not before:
+        elif has_moved:
             self.save_keyring(moved, "hub moved")
             _log.warning("%s", advice_after_move(before.identity, moved.identity))
-        self.settle()
+        self.reconcile_jobs()
 
     def job(self, uid: str, site: str | None = None) -> HubJob:
         """Return a job, or raise `Refusal`. For a site, the jobs of others do not exist."""
@@ -117,11 +124,13 @@ class HubState:
         self.folder.write(HubRecord(keyring=self.keyring, members=members))
         before = self.members
         self.members = members
-        self._is_settled = False
+        self._is_reconciled = False
         for site in tuple(self.presence):
-            if site not in members.joined or members.joined[site].secret != before.joined[site].secret:
+            is_logged_out = site not in members.joined or members.joined[site].secret != before.joined[site].secret
+            if is_logged_out:
                 self.presence.pop(site).wake()
-        if members.number != before.number:
+        have_keys_changed = members.number != before.number
+        if have_keys_changed:
             self._wake(self.presence)
         self._refresh_invited()
         self.refresh_connected()
@@ -133,21 +142,24 @@ class HubState:
         if record != self._offers.get(site):
             self.folder.write_offer(site, record)
             self._offers[site] = record
-            self._is_settled = False
+            self._is_reconciled = False
             self.log("offer changed", site=site, data=list(offer.data))
             self._wake([site])
 
     def save_job(self, job: HubJob, concerned: Iterable[str] | None = None) -> None:
-        """Store a job, if it has changed. By default, that concerns all its sites."""
+        """Store a job if it has changed, and wake the ``concerned`` sites: by default, its present and former ones."""
         before = self.jobs.get(job.uid)
         if job == before:
             return
         self.folder.write_job(job)
         self.jobs[job.uid] = job
-        self._is_settled = False
+        self._is_reconciled = False
         if before is None or (before.state, before.digest) != (job.state, job.digest):
             self.log(f"job {job.state.lower()}", job=job.name, uid=job.uid, analysis=job.digest)
-        self._wake({*job.analysis.sites, *(before or job).analysis.sites} if concerned is None else concerned)
+        if concerned is None:
+            former_sites = before.analysis.sites if before else ()
+            concerned = {*job.analysis.sites, *former_sites}
+        self._wake(concerned)
 
     def refresh_connected(self) -> None:
         """Notice the sites that have come or gone."""
@@ -155,26 +167,30 @@ class HubState:
         connected = frozenset(site for site, presence in self.presence.items() if now < presence.connected_until)
         if connected != self.connected:
             self.connected = connected
-            self._is_settled = False
+            self._is_reconciled = False
 
-    def settle(self) -> None:
-        """Draw the consequences of the latest changes. If the disk fails, the next call continues."""
-        if self._is_settled:
+    def reconcile_jobs(self) -> None:
+        """Decide again which jobs run at which sites, drop stale offers, and wake those who wait for a job.
+
+        This does nothing if nothing has changed. If the disk fails, the next call continues.
+        """
+        if self._is_reconciled:
             return
-        self._compared = {job.uid: self._compare(job) for job in self.active_jobs()}
+        self._compared = {job.uid: self._compare_offers(job) for job in self.active_jobs()}
         active = self.active_jobs()
         members = self.members
         limits = {site: enrolment.max_jobs for site, enrolment in members.joined.items() if enrolment.max_jobs}
         self.grants = admit([job.demand(members) for job in active], limits, self.connected)
         # Places are given up first, so that a crash leaves no site above its limit.
         for job in active:
-            self._hold(job, job.held & self.grants[job.uid].held)
+            self._admit_at(job, job.held & self.grants[job.uid].held)
         for job in active:
-            self._hold(self.jobs[job.uid], self.grants[job.uid].held)
-        for site in [site for site in self._offers if self.offer_of(site) is None]:
+            self._admit_at(self.jobs[job.uid], self.grants[job.uid].held)
+        with_stale_offer = [site for site in self._offers if self.offer_of(site) is None]
+        for site in with_stale_offer:
             self.folder.delete_offer(site)
             del self._offers[site]
-        self._is_settled = True
+        self._is_reconciled = True
         for changed in self.job_changed.values():
             changed.set()
 
@@ -192,7 +208,7 @@ class HubState:
             self._tidied_at = now
             self._prune()
             self.save_members(self.with_contacts())
-        self.settle()
+        self.reconcile_jobs()
 
     def stop(self) -> None:
         """End the waiting requests, and store the times of the last contacts."""
@@ -207,17 +223,20 @@ class HubState:
         if self._is_stopping:
             raise Refusal(ErrorCode.UNAVAILABLE, "the hub is stopping; try again")
 
-    def _compare(self, job: HubJob) -> object:
+    def _compare_offers(self, job: HubJob) -> object:
         """Compare the offers of a job's sites if something has changed, and return what was compared."""
         offers = {site: self.offer_of(site) for site in job.analysis.sites}
-        if (inputs := (job.digest, job.begun, offers)) != self._compared.get(job.uid):
+        inputs = (job.digest, job.begun, offers)
+        if inputs != self._compared.get(job.uid):
             self.save_job(job.compare(offers), job.held)
         return inputs
 
-    def _hold(self, job: HubJob, sites: frozenset[str]) -> None:
+    def _admit_at(self, job: HubJob, sites: frozenset[str]) -> None:
+        """Let a job run at exactly these sites. Its first admission fixes the list of keys that it uses."""
         if sites != job.held:
             new = replace(job, held=sites, begun=job.begun | sites, keys=job.keys or self.members.keys)
-            self.save_job(new, sites ^ job.held)
+            added_or_removed = sites ^ job.held
+            self.save_job(new, added_or_removed)
             self.log("job admitted" if sites else "job waits", job=job.name, uid=job.uid, sites=sorted(sites))
 
     def _prune(self) -> None:

@@ -25,22 +25,27 @@ class PublicTls:
         self._files = files
         self.is_own = files is None
         self._source: object = _content(files) if files else None
+        """The origin of the current certificate, which is loaded again when this changes."""
         self._problem = ""
-        self.context = self._current = _serving(*files) if files else ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context = _serving(*files) if files else ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._current = self.context
+        # The port keeps `context`, and each handshake switches to `_current`, which has the newest certificate.
         # Loading into the context in use would keep an earlier certificate with another type of key.
-        self.context.sni_callback = self._choose
+        self.context.sni_callback = self._use_current_context
 
     def load(self, state: HubState) -> None:
         """Give new connections a new certificate if one is due; raise `OSError` if that fails."""
         now = state.timing.wall_clock()
         keyring = state.keyring
         period = now.timestamp() // RENEWAL_TIME.total_seconds()
+        # The hub's own certificate is issued again in each period, and after a change of its address or keys.
         source = _content(self._files) if self._files else (keyring.identity.number, period)
         if source == self._source:
             return
         if self._files:
-            self._current = _serving(*self._files)
-            _log.info("%s was read again", self._files[0])
+            certificate, key = self._files
+            self._current = _serving(certificate, key)
+            _log.info("%s was read again", certificate)
         else:
             file = state.folder.scratch / "hub-certificate"  # `ssl` only reads keys from files
             write_durably(file, [keyring.authority.issue(keyring.hosts, now).encode()])
@@ -58,7 +63,9 @@ class PublicTls:
                 _log.warning("cannot load the new certificate, the previous one stays: %s", error)
             self._problem = str(error)
 
-    def _choose(self, connection: ssl.SSLObject | ssl.SSLSocket, _name: str | None, _context: object) -> None:
+    def _use_current_context(
+        self, connection: ssl.SSLObject | ssl.SSLSocket, _name: str | None, _context: object
+    ) -> None:
         connection.context = self._current
 
 

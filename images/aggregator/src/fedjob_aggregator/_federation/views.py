@@ -2,6 +2,10 @@
 
 A view has a *tag*, by which a polling caller tells whether anything has changed. Tags follow from the content, so a
 restart of the hub changes none.
+
+A job's *analysis* describes what it would do at which sites, and its *turn* is its position among all announced jobs.
+It *owes* a site its results until that has fetched them. ``members`` has the federation's sites. A *member pass* is the
+credential of the client that a site runs for one job.
 """
 
 from collections.abc import Iterable
@@ -30,14 +34,17 @@ def tagged(view: Tagged) -> Tagged:
 
 def listed(jobs: Iterable[HubJob], owed: AbstractSet[str] = frozenset()) -> list[HubJob]:
     """Choose the active jobs, then those with results to fetch, then the latest others; return them oldest first."""
-    latest = sorted(jobs, key=lambda job: (job.state is JobState.ACTIVE, job.uid in owed, job.changed_at, job.turn))
-    count = sum(job.state is JobState.ACTIVE or job.uid in owed for job in latest) + LATEST_JOBS
-    return sorted(latest[-min(count, MAX_JOBS) :], key=lambda job: job.turn)
+    # The most important jobs come last.
+    ranked = sorted(jobs, key=lambda job: (job.state is JobState.ACTIVE, job.uid in owed, job.changed_at, job.turn))
+    unfinished = sum(job.state is JobState.ACTIVE or job.uid in owed for job in ranked)
+    count = min(unfinished + LATEST_JOBS, MAX_JOBS)
+    return sorted(ranked[-count:], key=lambda job: job.turn)
 
 
 def job_notices(jobs: Iterable[HubJob], site: str, members: Membership, *, accepts_code: bool) -> tuple[JobNotice, ...]:
     """Describe a site's jobs for its agent."""
     site_jobs = [job for job in jobs if site in job.analysis.sites]
+    owed = {job.uid for job in site_jobs if job.owes(site, members)}
     return tuple(
         JobNotice(
             uid=job.uid,
@@ -50,15 +57,15 @@ def job_notices(jobs: Iterable[HubJob], site: str, members: Membership, *, accep
             member_pass=site_credential(members, site, job) if job.runs_at(site, members) else None,
             files=job.files_for(site, members, accepts_code=accepts_code),
         )
-        for job in listed(site_jobs, {job.uid for job in site_jobs if job.owes(site, members)})
+        for job in listed(site_jobs, owed)
     )
 
 
 def job_view(job: HubJob, members: Membership, connected: AbstractSet[str], busy: AbstractSet[str]) -> JobView:
-    """Describe a job for the coordinator."""
+    """Describe a job for the coordinator. ``busy`` are the sites at which other jobs leave it no room."""
 
     def participation(site: str) -> Participation:
-        (verdict, message) = job.verdict(site, members)
+        verdict, message = job.verdict(site, members)
         decided = job.decision_of(site, members)
         return Participation(
             name=site,

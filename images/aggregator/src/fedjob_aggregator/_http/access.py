@@ -2,6 +2,9 @@
 
 The operator has a token of its own. Every other credential names its *holder*, such as ``client/3``, and is verified
 with a key. So a client can upload only under its own index.
+
+A *host* is a process with a range of clients, such as ``client/250-499``. A *member* is a client that has registered
+itself. Its credential has the *boot id* of its process, from which its index is looked up.
 """
 
 import hmac
@@ -56,9 +59,13 @@ RIGHTS: Final = MappingProxyType(
 """Holders that may use each route of ``/v1``; the operator may use all. Braces refer to a part of the path, ``*`` is
 any index. A member counts as the client with its index, and a host as each client of its range."""
 
-_PATTERNS: Final = tuple(
-    (method, compile_path(path)[0], holders) for (method, path), holders in RIGHTS.items() if holders
-)
+
+def _pattern_of(path: str) -> re.Pattern[str]:
+    pattern, _format, _converters = compile_path(path)
+    return pattern
+
+
+_PATTERNS: Final = tuple((method, _pattern_of(path), holders) for (method, path), holders in RIGHTS.items() if holders)
 
 
 class Access:
@@ -92,8 +99,11 @@ class Access:
         if self._token is None:
             check_host(headers.get("Host", ""))
             return
+        if not path.startswith("/v1"):
+            return
         shown = headers.get(routes.TOKEN_HEADER, "")
-        if not path.startswith("/v1") or hmac.compare_digest(shown.encode(), self._token.encode()):
+        is_operator = hmac.compare_digest(shown.encode(), self._token.encode())
+        if is_operator:
             return
         is_poll = (method, path) == ("PUT", routes.CLIENTS_PATH)
         holder = self._holder(shown, self._polling_index if is_poll else self._member_index)
@@ -105,7 +115,7 @@ class Access:
     def _holder(self, shown: str, index_of: Callable[[str], int | None]) -> str | None:
         holder = None if self._key is None else holder_of(self._key, shown)
         boot_id = None if holder is None else member_boot_id(holder)
-        if boot_id is None:
+        if boot_id is None:  # it is no member
             return holder
         index = index_of(boot_id)
         return None if index is None else f"client/{index}"
@@ -113,16 +123,17 @@ class Access:
 
 def may(holder: str, method: str, path: str) -> bool:
     """Return whether the holder of a credential may make a request."""
-    for known, pattern, holders in _PATTERNS:
-        if known == method and (match := pattern.match(path)):
-            return any(_fits(holder, name, match) for name in holders)
+    for route_method, pattern, holders in _PATTERNS:
+        if route_method == method and (match := pattern.match(path)):
+            return any(_fits(holder, allowed, match) for allowed in holders)
     return False
 
 
-def _fits(holder: str, name: str, match: re.Match[str]) -> bool:
-    if name.endswith("/*"):
-        return holder.startswith(name[:-1])
-    if name == _OWN_CLIENT and (hosted := named_range(holder.removeprefix("client/"))):
+def _fits(holder: str, allowed: str, match: re.Match[str]) -> bool:
+    if allowed.endswith("/*"):
+        return holder.startswith(allowed.removesuffix("*"))
+    if allowed == _OWN_CLIENT and (hosted := named_range(holder.removeprefix("client/"))):
         client = match["client"]
-        return client.isascii() and client.isdigit() and len(client) < 10 and int(client) in hosted
-    return holder == name.format(**match.groupdict())
+        is_index = client.isascii() and client.isdigit() and len(client) < 10
+        return is_index and int(client) in hosted
+    return holder == allowed.format(**match.groupdict())

@@ -4,6 +4,9 @@ The upload runs as a task of its own, through the same admission, staging and ve
 
 Pieces pass a proxy's limit on requests, and survive a broken connection. They are joined here and not at a federation's
 hub, so that sites without a hub gain too.
+
+A request with the total length but no piece starts the upload, or asks for its state. Requests with a piece's number
+bring the data, in any order. Pieces wait in memory, and are *staged* in order: copied to the upload's `Reception`.
 """
 
 import asyncio
@@ -57,12 +60,13 @@ class PiecewiseUploads:
         key = (request.scope["path"], headers.reference, headers.digest, headers.examples, length)
         if PIECE_HEADER not in request.headers:
             whole = headers.model_copy(update={"length": str(length), "transfer_encoding": None})
-            return await self._report(key, self._uploads.get(key) or self._start(key, length, partial(take, whole)))
+            started = self._uploads.get(key) or self._start(key, length, partial(take, whole))
+            return await self._report(key, started)
         upload = self._uploads.get(key)
         if upload is None or not upload.is_open:
             raise Refusal(ErrorCode.TRUNCATED, f"this upload is not open; ask for its state, without {PIECE_HEADER}")
-        last = min(upload.count, upload.received + 2 * MAX_IN_FLIGHT) - 1
-        number = whole_number(request.headers[PIECE_HEADER], PIECE_HEADER, last)
+        highest_allowed = min(upload.count, upload.received + 2 * MAX_IN_FLIGHT) - 1
+        number = whole_number(request.headers[PIECE_HEADER], PIECE_HEADER, highest_allowed)
         size = min(PIECE_BYTES, length - number * PIECE_BYTES)
         if headers.length != str(size):
             raise Refusal(ErrorCode.BAD_REQUEST, f"piece {number} needs Content-Length {size}, not {headers.length}")
@@ -70,7 +74,8 @@ class PiecewiseUploads:
         return Response(status_code=HTTPStatus.NO_CONTENT)
 
     def _start(self, key: Hashable, length: int, take: Callable[[RequestBody], Awaitable[Response]]) -> "_Upload":
-        upload = self._uploads[key] = _Upload(length, take, self._has_room)
+        upload = _Upload(length, take, self._has_room)
+        self._uploads[key] = upload
         upload.outcome.add_done_callback(lambda _: self._ended(key, upload))
         return upload
 
@@ -106,14 +111,19 @@ class _Upload:
     def __init__(
         self, length: int, take: Callable[[RequestBody], Awaitable[Response]], has_room: Callable[[], bool]
     ) -> None:
-        self.count = -(-length // PIECE_BYTES)
+        self.count = (length + PIECE_BYTES - 1) // PIECE_BYTES
+        """Pieces in the whole upload."""
         self.received = 0
         """Pieces that are staged."""
-        self.is_open = self.is_abandoned = False
+        self.is_open = False
+        """True from its admission until its end."""
+        self.is_abandoned = False
+        """True if its pieces stopped coming. Its outcome is then not kept, so that the sender can start again."""
         self.changed = asyncio.Event()
         self.expiry: asyncio.TimerHandle | None = None
         self._has_room = has_room
         self._requests: dict[int, asyncio.Timeout] = {}
+        """The timeout of each open request, by its piece."""
         self._num_arriving = 0
         self._arrived: dict[int, memoryview] = {}
         self.outcome = asyncio.create_task(self._run(take))
@@ -166,10 +176,11 @@ class _Upload:
 
     def _end_request(self, number: int) -> None:
         if (limit := self._requests.pop(number, None)) is not None and not limit.expired():
-            limit.reschedule(0)
+            limit.reschedule(0)  # a time in the past, so the request times out at once
 
     async def _read(self, number: int, request: Request) -> None:
-        if number < self.received or number in self._arrived:
+        is_repeated = number < self.received or number in self._arrived
+        if is_repeated:
             async for _ in request.stream():  # a proxy may lose an answer that comes before the end of its request
                 pass
             return
@@ -178,6 +189,7 @@ class _Upload:
             raise Refusal(ErrorCode.UNAVAILABLE, f"piece {number} waits for piece {self.received}; send that first")
         self._num_arriving += 1
         try:
+            # Our server offers a large body in this extension, which receives it without copies.
             large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
             piece = await large["body"].whole() if large else memoryview(await request.body())
         finally:
@@ -187,7 +199,11 @@ class _Upload:
             self.changed.set()
 
     def _is_early(self, number: int) -> bool:
-        return number > self.received and not (number < self.received + MAX_IN_FLIGHT and self._has_room())
+        """Return whether a piece has to wait unread. The one that is staged next never does."""
+        if number <= self.received:
+            return False
+        is_too_far_ahead = number >= self.received + MAX_IN_FLIGHT
+        return is_too_far_ahead or not self._has_room()
 
 
 async def _copy(piece: memoryview, reception: Reception) -> None:

@@ -1,7 +1,8 @@
 """Registration of members, the operator's requests to them, and the replacement of clients.
 
 A *member* is a client that was started elsewhere, and only connects out. It registers, polls for the operator's
-requests, and posts its answers on these routes.
+requests, and posts its answers on these routes. Its *boot id* identifies its process. `described` only adds to the
+OpenAPI document.
 """
 
 import secrets
@@ -55,7 +56,7 @@ MAX_GENERATION: Final = 1_000_000
 
 
 def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
-    """Return the routes of members; ``desk`` on a server of training sessions."""
+    """Return the routes of members. On a server of training sessions, ``desk`` tells their state."""
     router = APIRouter(tags=["clients"])
     registrations = service.registrations
     wait = parameter("wait", "query", f"Seconds to wait while there are no requests, at most {POLL_SECONDS:g}.")
@@ -70,7 +71,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             shown=request.headers.get(TOKEN_HEADER),
             protocol=request.headers.get(PROTOCOL_HEADER),
         )
-        if registered.client is not None:
+        if registered.client is not None:  # it has an index, and so may upload
             registered.piece_bytes = PIECE_BYTES
         return JSONResponse(registered.model_dump(exclude_none=True), 201)
 
@@ -86,12 +87,14 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         seconds = wait_seconds(request, POLL_SECONDS)
         requests = await while_connected(request, registrations.requests(message, seconds=seconds))
         state = service.state
-        number = state.current.round if state.current is not None else None
-        if number is None and state.last is not None:
-            number = state.last.record.round
+        round_number = None
+        if state.current is not None:
+            round_number = state.current.round
+        elif state.last is not None:
+            round_number = state.last.record.round
         poll_answer = PollAnswer(
             client=registrations.index_of(message.boot_id),
-            round=number,
+            round=round_number,
             connected=registrations.about_connected(),
             status=None if desk is None else str(desk.state),
             requests=requests,
@@ -134,8 +137,8 @@ def clients_routes(service: Service) -> APIRouter:
 
         The same request again changes nothing. To replace the replacement, pass its generation.
         """
-        which = whole_number(request.query_params.get("generation", "0"), "generation", MAX_GENERATION)
-        return answer(await service.replace_client(client_of(request), which))
+        replaced_generation = whole_number(request.query_params.get("generation", "0"), "generation", MAX_GENERATION)
+        return answer(await service.replace_client(client_of(request), replaced_generation))
 
     async def ask_member(request: Request) -> Response:
         """Forward a request to a member, and return its answer. The member fetches it with `PUT /v1/clients`."""
@@ -146,11 +149,11 @@ def clients_routes(service: Service) -> APIRouter:
             path=f"/{request.path_params['path']}{'?' if query else ''}{query}",
             body=(await read_body(request, MAX_REQUEST_CHARACTERS)).decode(),
         )
-        asking = registrations.relay.ask(registrations.reachable(client_of(request)), passed)
+        boot_id = registrations.reachable(client_of(request))  # refuses if the member is lost
+        asking = registrations.relay.ask(boot_id, passed)
         member_answer = await while_connected(request, asking)
-        status = (
-            member_answer.status if member_answer.status >= HTTPStatus.BAD_REQUEST else HTTPStatus.OK
-        )  # others may have no body
+        is_error = member_answer.status >= HTTPStatus.BAD_REQUEST
+        status = member_answer.status if is_error else HTTPStatus.OK  # a status such as 204 would allow no body
         return Response(member_answer.body, status, media_type="application/json")
 
     for method in ("GET", "PUT", "POST"):

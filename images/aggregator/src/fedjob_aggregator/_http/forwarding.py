@@ -41,7 +41,8 @@ class Forwarding:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request, or forward it to the leader."""
         url = self._leader_url()
-        if url == "" or not self._is_of_member(scope):
+        is_leader = url == ""
+        if is_leader or not self._is_of_member(scope):
             await self._app(scope, receive, send)
             return
         has_begun = False
@@ -55,9 +56,11 @@ class Forwarding:
             await self._forward(url, Request(scope, receive), answer)
         except Refusal as refusal:
             if not has_begun:
-                await problem(refusal)(scope, receive, send)
+                error_response = problem(refusal)
+                await error_response(scope, receive, send)
 
     def _is_of_member(self, scope: Scope) -> bool:
+        """Return whether a request is a registration, or has a valid credential whose holder is a member."""
         if scope["type"] != "http":
             return False
         if scope["path"] == REGISTER_PATH:
@@ -72,6 +75,7 @@ class Forwarding:
         self._upstreams = self._upstreams or Upstreams()
         headers = [(name.decode(), value.decode("latin-1")) for name, value in kept_headers(request.headers.raw)]
         if self._key is not None and request.client is not None:
+            # The leader limits registrations per address, so it is told the member's, in a form that it can verify.
             headers.append((PEER_HEADER, credential(self._key, PEER + request.client.host)))
         target = f"{url}{request.url.path}?{request.url.query}"
         forwarded = partial(Forwarded, request.method, target, headers, authority=self._authority, name="the leader")

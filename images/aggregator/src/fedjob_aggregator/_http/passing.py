@@ -1,7 +1,7 @@
 """Pass a member's request on, with bounded memory, and end it when the member's connection ends.
 
 A *member* is a client outside the cluster. A federation's hub, or a standby aggregator, passes its requests to the
-aggregator that leads its job: the *upstream*.
+aggregator that leads its job: the *upstream*. Members send a large upload as several requests, its *pieces*.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from fedjob_protocol._messages.chunked_upload import PIECE_BYTES, PIECE_SECONDS
 SMALL_BYTES: Final = 64 << 10
 """A body up to this size is read first, and goes on together with its headers."""
 MAX_HELD: Final = 32
-"""Pieces that are received whole, which saves their copies. Further ones are streamed, so no member waits."""
+"""The most pieces that are held whole at a time, which avoids copying. Further ones are streamed, so none waits."""
 SILENCE_SECONDS: Final = 60.0
 
 
@@ -34,7 +34,7 @@ class Upstreams:
         self._num_held = 0
 
     async def close(self) -> None:
-        """Close them."""
+        """Close the connections."""
         await self._session.close()
 
     async def pass_on(self, request: Request, forwarded: Callable[[Body], Forwarded], send: Send) -> None:
@@ -44,22 +44,25 @@ class Upstreams:
             Refusal: ``unavailable``; ``truncated``; ``too-large``: a long body has no ``Content-Length``.
         """
         length = int(request.headers.get("Content-Length", "0"))
-        large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
+        direct = request.scope.get("extensions", {}).get(BODY_EXTENSION)  # receives a large body without copies
         if length <= SMALL_BYTES:
             body = await read_body(request, SMALL_BYTES)
             await while_connected(request, forwarded(body).exchange(self._session, send))
-        elif large and length <= PIECE_BYTES and self._num_held < MAX_HELD:
-            await self._pass_piece(large["body"], forwarded, send)
+        elif direct and length <= PIECE_BYTES and self._num_held < MAX_HELD:
+            await self._pass_piece(direct["body"], forwarded, send)
         else:
             blocks = _Blocks(request)
-            await while_connected(Request(request.scope, blocks.later), forwarded(blocks).exchange(self._session, send))
+            # Watching for a disconnection reads the request's messages, and must not take those of the body.
+            watched = Request(request.scope, blocks.receive_after_body)
+            await while_connected(watched, forwarded(blocks).exchange(self._session, send))
 
     async def _pass_piece(self, body: DirectBody, forwarded: Callable[[Body], Forwarded], send: Send) -> None:
         """Pass on a piece that has arrived whole, even if the member's connection ends meanwhile."""
         self._num_held += 1
         try:
             async with asyncio.timeout(PIECE_SECONDS):
-                await forwarded(_after_headers(await body.whole())).exchange(self._session, send)
+                piece = await body.whole()
+                await forwarded(_after_headers(piece)).exchange(self._session, send)
         except TimeoutError:
             raise Refusal(ErrorCode.TRUNCATED, f"the request took more than {PIECE_SECONDS:g} s") from None
         finally:
@@ -92,7 +95,7 @@ class _Blocks:
             raise ClientDisconnect
         return bytes(message["body"])
 
-    async def later(self) -> Message:
+    async def receive_after_body(self) -> Message:
         """Return the message after the body."""
         await self._ended.wait()
         return await self._request.receive()

@@ -1,4 +1,8 @@
-"""Pass one request to another program, and stream its answer back."""
+"""Pass one request to another program, and stream its answer back.
+
+A federation's hub and a standby aggregator use this to reach a job's leading aggregator. An aggregator uses it for
+predictions, and for an initial model that another job has.
+"""
 
 import logging
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -28,7 +32,9 @@ _log = logging.getLogger(__name__)
 
 
 class Forwarded(Response):
-    """The answer of another program to a request. With an ``authority``, it has to be the pod that the URL names.
+    """The answer of another program to a request. The request is sent when this response is.
+
+    With ``authority``, a CA certificate, the program has to prove by TLS that it is the pod that the URL names.
 
     With a ``name``, errors use it in place of the address, which only the log shows.
     """
@@ -68,7 +74,8 @@ class Forwarded(Response):
             response = await session.request(**target, timeout=timeout, **_VERBATIM, **self._request)
         except (aiohttp.ClientError, TimeoutError, ClientDisconnect, TlsError) as error:
             if self._name is not None:
-                _warn_once(self._name, "/".join(self._url.split("/")[:3]), str(error) or type(error).__name__)
+                origin = "/".join(self._url.split("/")[:3])  # such as https://host:port
+                _warn_once(self._name, origin, str(error) or type(error).__name__)
                 raise Refusal(ErrorCode.UNAVAILABLE, f"{self._name} does not answer, try again") from error
             raise Refusal(ErrorCode.UNAVAILABLE, f"{self._url} does not answer, try again: {error!r}") from error
         async with response:
@@ -85,7 +92,7 @@ async def _only_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandler
         raise aiohttp.ClientConnectionError(str(error)) from error
 
 
-@lru_cache(64)  # members retry several times a second
+@lru_cache(64)  # clients retry several times a second
 def _warn_once(name: str, origin: str, cause: str) -> None:
     _log.warning("failed to reach %s at %s: %s", name, origin, cause)
 

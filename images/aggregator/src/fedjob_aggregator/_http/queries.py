@@ -2,6 +2,8 @@
 
 A *query* is an algorithm's question to all sites, and a *party* is a process that answers for its clients. The response
 to an answer is the next query, so each query costs a party one request.
+
+A party's message number 0 *joins* the round, and message n answers query n. The service's *desk* collects the answers.
 """
 
 from http import HTTPStatus
@@ -42,16 +44,14 @@ from fedjob_protocol._steps.queries import MAX_QUERIES
 
 _BYTES: Final = {"schema": {"type": "string", "format": "binary"}}
 _SESSION_HEADERS: Final = {field: f"fedjob-{field.replace('_', '-')}".encode() for field in QuerySession.model_fields}
+_CONTENT_HEADERS: Final = frozenset({"digest", "examples", "training"})
+"""The headers that describe an upload's content, and so are not part of every request here."""
 _PARAMETERS: Final = [
     ROUND,
     parameter("clients", "path", "Index of the client, or the range of a host, such as `250-499`.", kind="string"),
     parameter("number", "path", "0 for the joining, otherwise the number of the query."),
     parameter(SESSION_HEADER, "header", "64 random hexadecimal digits per attempt.", required=True, kind="string"),
-    *(
-        each
-        for each in UPLOAD_HEADERS
-        if each["name"].removeprefix("fedjob-") not in {"digest", "examples", "training"}
-    ),
+    *(header for header in UPLOAD_HEADERS if header["name"].removeprefix("fedjob-") not in _CONTENT_HEADERS),
 ]
 
 
@@ -62,6 +62,7 @@ def query_routes(service: Service) -> APIRouter:
     desk = service.queries
 
     async def following(sender: Sender, number: int, seconds: float) -> Response:
+        """Wait for the query after message ``number``; answer without content if it does not come in time."""
         if (query := await desk.following(sender, number, seconds)) is None:
             return Response(status_code=HTTPStatus.NO_CONTENT)
         return Response(query.data, headers={routes.DIGEST_HEADER: query.digest}, media_type=QUERY_MEDIA_TYPE)
@@ -70,14 +71,14 @@ def query_routes(service: Service) -> APIRouter:
     async def answer_query(request: Request) -> Response:
         """Join, or answer a query with the headers of an upload; return the next query. A repetition does not count."""
         service.check_leads()
-        sender, number = _message_of(request)
+        sender, number = _sender_and_number(request)
         if number == 0:
             desk.join(sender, await read_message(request, Joining))
             return await following(sender, number, HOLD_SECONDS)
 
         async def take(headers: UploadHeaders, body: RequestBody) -> Response:
             await desk.answer(sender, number, headers, body)
-            if body.is_resumable:
+            if body.is_resumable:  # it came in pieces, and the party asks for the next query with GET
                 return Response(status_code=HTTPStatus.NO_CONTENT)
             return await following(sender, number, HOLD_SECONDS)
 
@@ -87,15 +88,19 @@ def query_routes(service: Service) -> APIRouter:
     async def await_query(request: Request) -> Response:
         """Return the query that follows a message."""
         service.check_leads()
-        return await following(*_message_of(request), POLL_SECONDS)
+        sender, number = _sender_and_number(request)
+        return await following(sender, number, POLL_SECONDS)
 
     return router
 
 
-def _message_of(request: Request) -> tuple[Sender, int]:
+def _sender_and_number(request: Request) -> tuple[Sender, int]:
     name = request.path_params["clients"]
     headers = dict(request.headers.raw)
-    clients = named_range(name) or range(first := whole_number(name, "the client", MAX_CLIENT), first + 1)
+    clients = named_range(name)  # such as 250-499
+    if not clients:
+        index = whole_number(name, "the client", MAX_CLIENT)
+        clients = range(index, index + 1)
     try:
         session = QuerySession.model_validate(
             {field: headers.get(header) for field, header in _SESSION_HEADERS.items()}
@@ -110,6 +115,7 @@ def _message_of(request: Request) -> tuple[Sender, int]:
 
 
 def _described(*, has_body: bool) -> dict[str, Any]:
+    """Return the options that describe a route in the OpenAPI document."""
     options = described(None, takes=Joining if has_body else None, parameters=_PARAMETERS)
     extra = options["openapi_extra"]
     extra["responses"]["200"] = {"description": "The next query", "content": {QUERY_MEDIA_TYPE: _BYTES}}

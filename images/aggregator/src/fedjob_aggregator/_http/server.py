@@ -3,6 +3,9 @@
 uvicorn passes a body on in pieces of 64 KiB that have been copied three times. `DirectBody` takes over the connection
 for the duration of a large body, so that the kernel copies it once, into its staging area; then uvicorn continues with
 the next request. Everything that depends on uvicorn's internals is here and in `fedjob_protocol._http.server`.
+
+A *cycle* is uvicorn's state of one request. A *reception* takes an upload's bytes: ``space`` returns its free buffer,
+``advance`` says how much of that was filled, and ``room`` waits until there is space again.
 """
 
 import asyncio
@@ -61,18 +64,19 @@ class AggregatorProtocol(BoundedProtocol):
 
     @override
     def on_headers_complete(self) -> None:
-        is_alone = self.is_idle
+        is_pipelined = not self.is_idle  # an earlier request still needs the connection
         super().on_headers_complete()
         keeps_alive = self.cycle.keep_alive
         if self.expect_100_continue:
-            # If the request is refused before that, the sender may send the body or not, so the connection ends.
+            # If the request is refused before "100 Continue", the body may come or not, so the connection ends.
             self.cycle.keep_alive = False
         length = dict(self.headers).get(b"content-length", b"0")
-        if is_alone and length.isdigit() and int(length) > SMALL_BODY_BYTES:
+        if not is_pipelined and length.isdigit() and int(length) > SMALL_BODY_BYTES:
             self.scope["extensions"] = {
                 BODY_EXTENSION: {"body": DirectBody(self, int(length), keeps_alive=keeps_alive)}
             }
-            self.watch(None)  # it may wait with its body unread; from here on `UploadReceiver` watches it
+            # Stop the connection's timeout: an upload may wait with its body unread, and its receiver has its own.
+            self.watch(None)
 
     def start_over(self) -> None:
         """Wait for the next message with a new parser, as the current body was received elsewhere."""
@@ -144,7 +148,7 @@ class DirectBody(asyncio.BufferedProtocol):
             self._http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             cycle.waiting_for_100_continue = False
             cycle.keep_alive = self._keeps_alive
-        early = memoryview(cycle.body)
+        early = memoryview(cycle.body)  # the part that uvicorn has already read
         cycle.body = bytearray()
         while early and self._reception is not None:
             space = self._reception.space()
@@ -233,11 +237,11 @@ class Encrypted:
             await asyncio.sleep(RENEW_SECONDS)
             try:
                 if (changed := self._changed_at()) != known:
-                    self.context()  # a wrong pair would leave the context in use without a key
+                    self.context()  # try them first: a wrong pair would leave the context in use without a key
                     context.load_cert_chain(self.certificate, self.key)
                     known = changed
                     _log.info("%s was read again", self.certificate)
-            except OSError as error:  # also of the files: they may be replaced one after the other
+            except OSError as error:  # certificate and key may be replaced one after the other
                 _log.warning("%s cannot be used, the previous certificate stays: %s", self.certificate, error)
 
     def _changed_at(self) -> tuple[int, int]:
@@ -250,4 +254,5 @@ def max_connections() -> int:
         return 256  # `select` takes 512 sockets on Windows
     import resource  # noqa: PLC0415 - not available on Windows
 
-    return resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
+    soft_limit, _hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return soft_limit // 2

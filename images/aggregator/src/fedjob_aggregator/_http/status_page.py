@@ -1,6 +1,10 @@
 """The status page and other routes for people: health, training sessions, and forms that work with curl.
 
 The page loads nothing from other servers and runs no scripts; it reloads itself every few seconds.
+
+A *session* is one training that a person starts on ``fedjob server``. The *desk* passes such requests to the process
+that runs the sessions, and keeps that process's latest *report*. A round has a *record* once it is committed.
+``POST /aggregate`` is apart from all that: it averages linear models, each with a weight ``w`` and a bias ``b``.
 """
 
 from collections.abc import Sequence
@@ -155,11 +159,12 @@ def _render(template: str, status: int = 200, **values: object) -> HTMLResponse:
 def status_line(state: AggregatorState) -> str:
     """Return the state in one line for terminals."""
     committed = "no round committed" if state.committed is None else f"round {state.committed.round} committed"
-    current = "" if state.current is None or state.current.record is not None else f", {_now(state)}"
+    has_uncommitted_round = state.current is not None and state.current.record is None
+    current = f", {_current_round_text(state)}" if has_uncommitted_round else ""
     return f"fedjob-aggregator {state.version}: job {state.job_uid or 'none'}, {committed}{current}\n"
 
 
-def _now(state: AggregatorState) -> str:
+def _current_round_text(state: AggregatorState) -> str:
     view = state.current
     if view is None:
         return "waiting for the first round"
@@ -194,7 +199,8 @@ def _session_row(summary: SessionSummary) -> Cells:
 
 def training_page(state: SessionState, refusal: Refusal | None = None) -> HTMLResponse:
     """Return the page with the form that starts a session, and the refusal of the last request."""
-    status, detail = (200, None) if refusal is None else (refusal.code.status, refusal.detail)
+    status = 200 if refusal is None else refusal.code.status
+    detail = None if refusal is None else refusal.detail
     return _render("training.html", status, state=state, fields=TrainingRequest.model_fields, problem=detail)
 
 
@@ -231,8 +237,11 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     def newest_rows() -> list[Cells]:
         last = service.state.last
         logged = service.store.log.last_round  # read once: another thread appends to the log
-        newer = [] if last is None or last.record.round <= logged else [round_row(last.record)]
-        return [*newer, *map(logged_row, range(logged, max(-1, logged - SHOWN_ROUNDS), -1))]
+        rows = []
+        if last is not None and last.record.round > logged:  # committed, but not yet in the log
+            rows.append(round_row(last.record))
+        oldest_shown = max(logged - SHOWN_ROUNDS + 1, 0)
+        return rows + [logged_row(number) for number in reversed(range(oldest_shown, logged + 1))]
 
     @router.get("/", include_in_schema=False)
     async def page(request: Request) -> Response:
@@ -252,7 +261,7 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             summary=summary,
             desk=desk,
             state=state,
-            now=_now(state),
+            now=_current_round_text(state),
             clients=[(item.client_url or item.host, item.client, item.state, item.since) for item in listed],
             sessions=map(_session_row, reversed(desk.report.history)),
             rounds=newest_rows(),
@@ -281,7 +290,8 @@ def roster_routes(service: Service) -> APIRouter:
     async def clients(request: Request) -> Response:
         """Return the registered clients without their addresses, to a caller that may register."""
         token = request.headers.get(routes.TOKEN_HEADER)
-        if registrations.admits(None):
+        needs_no_token = registrations.admits(None)
+        if needs_no_token:
             check_reader(request.headers)
         elif not registrations.admits(token):
             raise Refusal(ErrorCode.BAD_TOKEN, f"send a registration token in the header {routes.TOKEN_HEADER}")
@@ -348,8 +358,10 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
 def _training_request(body: bytes, content_type: str) -> TrainingRequest:
     """Parse a form or JSON; empty fields of a form are left to the server."""
     media_type = content_type.partition(";")[0].strip().lower()
+    # `curl -d` labels JSON as a form, too.
+    is_json = media_type != "application/x-www-form-urlencoded" or body.lstrip().startswith(b"{")
     try:
-        if media_type != "application/x-www-form-urlencoded" or body.lstrip().startswith(b"{"):
+        if is_json:
             return TrainingRequest.model_validate_json(body.strip() or b"{}")
         return TrainingRequest.model_validate(dict(parse_qsl(body.decode("ascii"), max_num_fields=20)))
     except ValidationError as error:

@@ -1,7 +1,11 @@
 """The ``/v1`` API: parse a request, call the service, answer.
 
 The operator opens and watches rounds here, and posts their evaluations. Clients download models and upload updates.
-Credentials are checked before a route runs.
+Credentials are checked before a route runs. `described` and `parameter` only add to the OpenAPI document.
+
+A *host* is a process with several clients, and a *member* a client that was started elsewhere. Under secure
+aggregation, each sender is a *party*: it reports that it is ready, uploads a masked input, and reveals the seed of its
+*self mask*. With several aggregators, the operator appoints one as *leader* for a *term*, and the *standbys* copy it.
 """
 
 import asyncio
@@ -111,7 +115,7 @@ def file_response(path: Path, request: Request, headers: Mapping[str, str]) -> R
     """
     etag = headers.get("ETag")
     if etag is not None and etag in request.headers.get("If-None-Match", ""):
-        return Response(None, 304, headers)
+        return Response(status_code=304, headers=headers)
     status = path.stat()
     if status.st_size <= INLINE_BYTES and "Range" not in request.headers:
         return Response(path.read_bytes(), 200, headers, routes.SAFETENSORS_MEDIA_TYPE)
@@ -137,13 +141,13 @@ def parse_headers(headers: Headers) -> UploadHeaders:
     if len(headers.get(routes.TRAINING_HEADER, "")) > routes.MAX_REPORT_BYTES:
         raise Refusal(ErrorCode.BAD_REQUEST, f"{routes.TRAINING_HEADER} has more than {routes.MAX_REPORT_BYTES} bytes")
     try:
-        return UploadHeaders.model_validate(dict(reversed(headers.items())))  # of a repeated one, the first
+        return UploadHeaders.model_validate(dict(reversed(headers.items())))  # a repeated header keeps its first value
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
 
 
 def body_of(request: Request) -> RequestBody:
-    """Return the ways to receive the body of an upload."""
+    """Return the ways to receive an upload's body: ``read`` it whole, or if it is large ``move`` it without copies."""
     large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
     return RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
 
@@ -291,10 +295,10 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
     @router.get(routes.ROUND_PATH, **described(RoundView, parameters=[ROUND, wait, settled, phase]))
     async def read_round(request: Request) -> Response:
         """Return the state of a round."""
-        known = request.query_params.get("settled")
-        count = None if known is None else whole_number(known, "settled", MAX_CLIENT)
-        seen = request.query_params.get("phase")
-        return answer(await service.wait(round_of(request), wait_seconds(request), count, seen))
+        settled_text = request.query_params.get("settled")
+        settled_count = None if settled_text is None else whole_number(settled_text, "settled", MAX_CLIENT)
+        seen_phase = request.query_params.get("phase")
+        return answer(await service.wait(round_of(request), wait_seconds(request), settled_count, seen_phase))
 
     since = parameter("since", "query", "First round; default 0.")
     limit = parameter("limit", "query", f"Number of records; default {DEFAULT_PAGE}, at most {LARGEST_PAGE}.")
@@ -306,6 +310,7 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
         first = whole_number(query.get("since", "0"), "since", MAX_ROUND)
         most = whole_number(query.get("limit", str(DEFAULT_PAGE)), "limit", LARGEST_PAGE)
         lines, more = service.records(first, most)
+        # The log's lines are already JSON, so they are joined without being parsed.
         body = b'{"rounds":[%b],"more":%b}' % (b",".join(lines), b"true" if more else b"false")
         return Response(body, media_type="application/json")
 
@@ -326,8 +331,9 @@ def _shared_state(service: Service, request: Request) -> Response:
     if (info := service.find(name)) is not None:
         with suppress(FileNotFoundError):  # pruned in the meantime
             _, metadata = tensors_in(store, checkpoint_name(info.round), info.bytes)
-            if SHARED_KEY in metadata:
-                headers = model_headers(metadata[STATE_KEY], info.round)
+            is_for_sites = SHARED_KEY in metadata
+            if is_for_sites:
+                headers = model_headers(digest=metadata[STATE_KEY], round_number=info.round)
                 return file_response(store.folder / state_name(info.round), request, headers)
     raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r} with a state for the sites")
 
@@ -342,7 +348,7 @@ async def _initial_model(model: InitialModel, request: Request) -> Response:
         return Forwarded("GET", model.location, headers, authority=model.authority, name="the server of initFrom")
     try:
         digest = await asyncio.to_thread(sha256_of, Path(model.location))
-        return file_response(Path(model.location), request, model_headers(digest, 0))
+        return file_response(Path(model.location), request, model_headers(digest, round_number=0))
     except OSError as error:
         raise Refusal(ErrorCode.NOT_FOUND, f"{model.location}: {error.strerror or error}") from error
 
@@ -370,6 +376,6 @@ def _add_replication_routes(router: APIRouter, service: Service) -> None:
         """Return a file of a checkpoint or of a strategy's state, acknowledged or not."""
         path = service.store.staging_folder / request.path_params["file"]
         try:
-            return file_response(path, request, {})
+            return file_response(path, request, headers={})
         except (OSError, ValueError):  # ValueError: the name has a null character
             raise Refusal(ErrorCode.NOT_FOUND, f"there is no file {path.name[:80]!r}") from None

@@ -1,7 +1,8 @@
 """Groups of members, and the tokens that admit to them.
 
 A *member* is a client that was started elsewhere. It registers with the token of a group, and gets one of that group's
-client indices.
+client indices. A group may instead name its members, which then have a token each. So do the sites of a federation,
+which connect through its *hub*. ``shown`` is the token that a client has sent.
 """
 
 import hmac
@@ -23,8 +24,9 @@ class Group:
     """Indices that clients may take, and the token for it."""
 
     external: ExternalGroup
+    """The group as the job describes it: its range of indices, and the names of its members."""
     token: str | None = None
-    """Required to register; ``None``: nothing is."""
+    """The token that all members share; ``None`` if they need no shared one."""
     tokens: Path | None = None
     """Folder with the token of each member, in a file of its name."""
     key: str | None = field(default=None, repr=False)

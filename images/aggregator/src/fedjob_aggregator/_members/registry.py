@@ -6,6 +6,11 @@ token is required, per host, so that a flood can neither fill the memory nor dis
 
 Members are the clients that were started outside the job, and register with its aggregator. The operator learns from
 this registry which of them are connected.
+
+A *boot id* identifies one start of a member's process, and its *identity* outlasts restarts. A member is *lost* when it
+has stopped polling. It registers with a *token* (``shown``), and gets a *credential* for later requests. A group either
+shares one token, or *names* its members, each with a token and a fixed index. A *session* of ``fedjob server`` trains
+with the members whose indices are below its number of *places*.
 """
 
 import asyncio
@@ -115,7 +120,8 @@ class Registrations:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.relay = Relay()
-        self._groups = self._first_groups = tuple(replace(group, key=key) for group in groups)
+        self._first_groups = tuple(replace(group, key=key) for group in groups)
+        self._groups = self._first_groups
         self._max_clients = max_clients
         self._max_per_host = max_per_host
         self._key = key
@@ -134,7 +140,7 @@ class Registrations:
     def _load(self, entries: Iterable[Registration]) -> None:
         """Replace all entries."""
         self._entries = {entry.identity: entry for entry in entries}
-        self._running = {entry.boot_id: entry.identity for entry in self._entries.values() if entry.boot_id}
+        self._identity_by_boot_id = {entry.boot_id: entry.identity for entry in self._entries.values() if entry.boot_id}
         self._changed.set()
 
     # Credentials
@@ -171,15 +177,19 @@ class Registrations:
     def _check_token(self, entry: Registration) -> bool:
         """Return whether a member's token is still valid. If it was removed or replaced, the member is lost."""
         wanted = self._current_token(entry)
-        if wanted is None or (wanted and same_secret(_token_digest(wanted, entry.boot_id), entry.token_digest)):
+        if wanted is None:
+            return True
+        if wanted and same_secret(_token_digest(wanted, entry.boot_id), entry.token_digest):
             return True
         if entry.name is not None:
             self._remove(entry)
         elif entry.token_digest is not None:  # it keeps its index, in case it returns with the new token
-            self._put(replace(entry, heard=min(entry.heard, self._clock() - LOST_SECONDS), is_expected=False))
+            backdated = min(entry.heard, self._clock() - LOST_SECONDS)  # so that it counts as lost
+            self._put(replace(entry, heard=backdated, is_expected=False))
         return False
 
     def _current_token(self, entry: Registration) -> str | None:
+        """Return the token that a member needs now: ``None`` if it needs none, an empty one if none admits it."""
         for group in self._groups:
             if entry.index is not None and 0 <= entry.index - group.external.first < group.external.count:
                 # After a restart, the names that were added during the job are unknown until the operator calls.
@@ -219,8 +229,9 @@ class Registrations:
             self._put(replace(entry, mismatch=refusal.detail, heard=entry.heard - LOST_SECONDS))
         if entry.replaced is not None:
             self.relay.end(entry.replaced)
-        if (entry.identity, entry.boot_id, entry.index, entry.token_digest) not in before:
-            await self._keep()
+        has_changed = (entry.identity, entry.boot_id, entry.index, entry.token_digest) not in before
+        if has_changed:
+            await self._store()
             name = "a client by hand" if entry.index is None else f"client {entry.index}"
             _log.info("registered %s%s", name, f" at {entry.url}" if entry.url else "")
         return RegisteredAnswer(
@@ -244,17 +255,18 @@ class Registrations:
         """
         now = self._clock()
         url = None if request.client_url is None else request.client_url.rstrip("/")
-        secret = None if request.secret is None else hashlib.sha256(request.secret.encode()).hexdigest()
-        identity = secret or request.boot_id or url
+        secret_hash = None if request.secret is None else hashlib.sha256(request.secret.encode()).hexdigest()
+        identity = secret_hash or request.boot_id or url
         if not identity:
             raise Refusal(ErrorCode.BAD_REQUEST, "boot_id or client_url is missing")
         groups = self._groups_for(request.group, shown)
-        named = next((group for group in groups if group.external.members), groups[0])
-        own_index = named.member(shown)
-        if own_index is not None:
-            identity = f"member {own_index}"
-            self._forget_unnamed(own_index, request.boot_id)
-        if self._running.get(request.boot_id or "", identity) != identity:
+        naming_group = next((group for group in groups if group.external.members), groups[0])
+        fixed_index = naming_group.member(shown)
+        if fixed_index is not None:
+            identity = f"member {fixed_index}"
+            self._forget_unnamed(fixed_index, request.boot_id)
+        boot_id_owner = self._identity_by_boot_id.get(request.boot_id or "")
+        if boot_id_owner not in (None, identity):
             raise Refusal(ErrorCode.FORBIDDEN, "another client has this boot_id")
         before = self._entries.get(identity)
         if before is not None and before.replaced is not None and request.boot_id == before.replaced:
@@ -262,22 +274,34 @@ class Registrations:
             raise Refusal(ErrorCode.REPLACED, "another program with the same secret has registered in its place")
         if before is None:
             self._make_room(peer, groups, now)
-        is_same = before is not None and before.boot_id == request.boot_id
+        index = self._index_for(request, before, groups, now) if fixed_index is None else fixed_index
+        since, replaced = self._since_and_replaced(before, request.boot_id, now)
         entry = Registration(
             identity=identity,
             boot_id=request.boot_id,
-            index=self._index_for(request, before, groups, now) if own_index is None else own_index,
+            index=index,
             url=url,
             peer=peer,
             heard=now,
-            since=before.since if before is not None and is_same and not before.is_lost(now) else self._wall_clock(),
-            replaced=None if before is None else before.replaced if is_same else before.boot_id,
-            token=None if own_index is None else shown,
-            name=None if own_index is None else named.name_of(own_index),
+            since=since,
+            replaced=replaced,
+            token=None if fixed_index is None else shown,
+            name=None if fixed_index is None else naming_group.name_of(fixed_index),
             token_digest=_token_digest(shown or "", request.boot_id),
         )
         self._put(entry)
         return entry
+
+    def _since_and_replaced(
+        self, before: Registration | None, boot_id: str | None, now: float
+    ) -> tuple[datetime, str | None]:
+        """Return since when a registering process has been connected, and the boot id of its predecessor."""
+        if before is None:
+            return self._wall_clock(), None
+        if before.boot_id != boot_id:
+            return self._wall_clock(), before.boot_id
+        since = self._wall_clock() if before.is_lost(now) else before.since
+        return since, before.replaced
 
     def _forget_unnamed(self, index: int, boot_id: str | None) -> None:
         """Remove the entries from before a group had names, if they are in a member's way."""
@@ -297,14 +321,14 @@ class Registrations:
         )
 
     def _groups_for(self, wanted: str | None, shown: str | None) -> tuple[Group, ...]:
-        named = [item for item in self._groups if wanted in (None, item.external.group)]
-        if not named:
-            known = ", ".join(item.external.group for item in self._groups) or "none"
+        candidates = [group for group in self._groups if wanted in (None, group.external.group)]
+        if not candidates:
+            known = ", ".join(group.external.group for group in self._groups) or "none"
             raise Refusal(ErrorCode.FORBIDDEN, f"no group {wanted!r} accepts registrations; available: {known}")
-        fitting = tuple(item for item in named if item.accepts(shown))
+        fitting = tuple(group for group in candidates if group.accepts(shown))
         if not fitting:
             problem = "the registration token is missing or wrong (FEDJOB_REGISTRATION_TOKEN)"
-            if any(item.external.members for item in named):
+            if any(group.external.members for group in candidates):
                 problem += ", or this job does not list your site in external.members"
             raise Refusal(ErrorCode.BAD_TOKEN, problem)
         return fitting
@@ -318,7 +342,7 @@ class Registrations:
         """
         if request.boot_id is None:
             return None
-        indices = [item.external.first + number for item in groups for number in range(item.external.count)]
+        indices = [group.external.first + number for group in groups for number in range(group.external.count)]
         if before is not None and before.index in indices:
             return before.index
         taken = {entry.index: entry for entry in self._entries.values() if entry.index is not None}
@@ -332,7 +356,8 @@ class Registrations:
 
     def _make_room(self, peer: str, groups: tuple[Group, ...], now: float) -> None:
         """Remove a lost client where a limit is reached, or refuse if there is none."""
-        if all(group.token is None and not group.external.members for group in groups):
+        needs_no_token = all(group.token is None and not group.external.members for group in groups)
+        if needs_no_token:
             most = self._max_per_host
             neighbours = [entry for entry in self._entries.values() if entry.peer == peer]
             if len(neighbours) >= most:
@@ -354,15 +379,15 @@ class Registrations:
     def _put(self, entry: Registration) -> None:
         before = self._entries.get(entry.identity)
         if before is not None:
-            self._running.pop(before.boot_id or "", None)
+            self._identity_by_boot_id.pop(before.boot_id or "", None)
         self._entries[entry.identity] = entry
         if entry.boot_id is not None:
-            self._running[entry.boot_id] = entry.identity
+            self._identity_by_boot_id[entry.boot_id] = entry.identity
         self._changed.set()
 
     def _remove(self, entry: Registration) -> None:
         del self._entries[entry.identity]
-        self._running.pop(entry.boot_id or "", None)
+        self._identity_by_boot_id.pop(entry.boot_id or "", None)
 
     # Signs of life
 
@@ -412,7 +437,7 @@ class Registrations:
     # Views
 
     def _entry(self, boot_id: str) -> Registration | None:
-        return self._entries.get(self._running.get(boot_id, ""))
+        return self._entries.get(self._identity_by_boot_id.get(boot_id, ""))
 
     def index_of(self, boot_id: str) -> int | None:
         """Return the index of a member."""
@@ -500,21 +525,22 @@ class Registrations:
             self._remove(gone)
             self._put(replace(entry, index=gone.index))
         if lost and spare:
-            await self._keep()
+            await self._store()
 
     async def compact(self, places: int = 0) -> int:
         """Remove the members that are not connected, and return the number of the others.
 
-        Each has an index below `places` then, or below their number if they are more. A member keeps such an index.
+        The others are renumbered to lie below ``places``, or below their number if that is larger. Those whose index
+        already does so keep it.
         """
         now = self._clock()
-        there = [item for item in self._entries.values() if item.boot_id is not None and item.is_connected(now)]
-        places = max(places, len(there))
-        kept = {item.index for item in there if item.index is not None and item.index < places}
+        connected = [entry for entry in self._entries.values() if entry.boot_id is not None and entry.is_connected(now)]
+        places = max(places, len(connected))
+        kept = {entry.index for entry in connected if entry.index is not None and entry.index < places}
         free = iter(sorted(set(range(places)) - kept))
-        self._load(item if item.index in kept else replace(item, index=next(free)) for item in there)
-        await self._keep()
-        return len(there)
+        self._load(entry if entry.index in kept else replace(entry, index=next(free)) for entry in connected)
+        await self._store()
+        return len(connected)
 
     # Storage
 
@@ -538,7 +564,7 @@ class Registrations:
         is_new = members != self.known()
         self._load(self._expected(members))
         if is_new:
-            await self._keep()
+            await self._store()
 
     def _expected(self, members: Iterable[KnownMember]) -> list[Registration]:
         now = self._clock()
@@ -554,7 +580,7 @@ class Registrations:
             _log.warning("ignoring %s, which cannot be read: %s", self._file, error)
             return ()
 
-    async def _keep(self) -> None:
+    async def _store(self) -> None:
         async with self._writing:
             content = _MEMBERS.dump_json(self.known())
             try:  # readable by the owner only: without a key, a boot id is enough to act as that client

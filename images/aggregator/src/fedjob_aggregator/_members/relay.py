@@ -58,20 +58,22 @@ class Relay:
             received: Requests that have arrived there.
             seconds: Longest time to wait.
         """
-        for name in received:
-            if waiting := self._waiting.get(boot_id, {}).get(name):
+        for request_id in received:
+            if waiting := self._waiting.get(boot_id, {}).get(request_id):
                 waiting.has_arrived = True
-        self._wake(boot_id)
-        woken = self._polls[boot_id] = asyncio.Event()
+        self._wake(boot_id)  # an older poll of this member ends
+        woken = asyncio.Event()
+        self._polls[boot_id] = woken
         until = asyncio.get_running_loop().time() + seconds
         if seconds > TOGETHER_SECONDS:
             until -= until % TOGETHER_SECONDS
         try:
             async with asyncio.timeout_at(until):
-                while not (requests := self._new(boot_id)):
+                while not (requests := self._undelivered(boot_id)):
                     woken.clear()
                     await woken.wait()
-                    if self._polls.get(boot_id) is not woken:
+                    is_current_poll = self._polls.get(boot_id) is woken
+                    if not is_current_poll:
                         return ()
                 return requests
         except TimeoutError:
@@ -101,7 +103,7 @@ class Relay:
             raise Refusal(ErrorCode.NOT_FOUND, "the operator no longer waits for this answer")
         waiting.answer.set_result(answer)
 
-    def _new(self, boot_id: str) -> tuple[MemberRequest, ...]:
+    def _undelivered(self, boot_id: str) -> tuple[MemberRequest, ...]:
         waiting = self._waiting.get(boot_id, {}).values()
         return tuple(pending.request for pending in waiting if not pending.has_arrived)[:MAX_REQUESTS]
 
