@@ -125,7 +125,7 @@ def test_a_rule_whose_bits_depend_on_the_place_is_not_used(monkeypatch):
 
 def test_every_operation_can_run_for_one_client_after_the_other(monkeypatch):
     monkeypatch.setattr(wide, "_chosen", {})
-    monkeypatch.setattr(wide, "_is_even", lambda *_: False)
+    monkeypatch.setattr(wide, "_is_same_in_all_lanes", lambda *_: False)
     assert_like_the_loop(Host(ZOO["batch norm"], epochs=1), [0, 5])
 
 

@@ -46,8 +46,13 @@ async def run(settings: OperatorSettings) -> None:
     """Run the operator until SIGTERM or SIGINT."""
     loop = asyncio.get_running_loop()
     serving = loop.create_task(serve(settings), name="operator")
+
+    def stop() -> None:
+        if not serving.cancelling():  # a second signal must not interrupt the shutdown
+            serving.cancel()
+
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, lambda: serving.cancelling() or serving.cancel())
+        loop.add_signal_handler(number, stop)
     with suppress(asyncio.CancelledError):
         await serving
 

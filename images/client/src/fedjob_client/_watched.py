@@ -14,7 +14,7 @@ from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 from fedjob_protocol.wire import Message
 
 ALL_FIELDS: Final = "__dict__"
-"""Read by every copy, dump and pickle, whose further use cannot be seen."""
+"""Copying, dumping and pickling read this attribute. The copy is not watched, so all fields then count as read."""
 TRAINING_FIELDS: Final = (
     *("proximal_mu", "epochs", "batch_size", "learning_rate", "optimizer"),
     *("mixed_precision", "gradient_accumulation", "local_steps"),
@@ -71,10 +71,14 @@ def reads_of(settings: BaseModel) -> set[str]:
 
 
 def watched_data(data: DataConfig, reads: set[str]) -> DataConfig:
-    """Watch the settings that select examples. A host's clients share ``reads``, since they may share a cache."""
+    """Watch the settings that select examples.
+
+    The clients of one process share ``reads``, since one of them may load the data for all.
+    """
     if data.partition is None and data.max_train_samples is None:
         return data
-    return _WatchedData.of(data, reads, partition=data.partition and _WatchedPartition.of(data.partition, reads))
+    partition = _WatchedPartition.of(data.partition, reads) if data.partition else None
+    return _WatchedData.of(data, reads, partition=partition)
 
 
 def unread_data(given: DataConfig, watched: DataConfig) -> list[str]:
@@ -86,7 +90,8 @@ def unread_data(given: DataConfig, watched: DataConfig) -> list[str]:
     if given.partition and given.partition.count > 1:
         # Index and count are enough to divide examples evenly, but not for another scheme.
         is_even = given.partition.scheme is PartitionScheme.IID
-        if reads.isdisjoint({"partition"} if is_even else {"scheme", "alpha", "shards_per_client"}):
+        telling_fields = {"partition"} if is_even else {"scheme", "alpha", "shards_per_client"}
+        if reads.isdisjoint(telling_fields):
             unread.append("partition")
     if given.max_train_samples is not None and "max_train_samples" not in reads:
         unread.append("max_train_samples")
@@ -97,6 +102,7 @@ def unread_training(given: TrainConfig, reads: set[str]) -> list[str]:
     """Return the fields that differ from their default, and were not read."""
     if ALL_FIELDS in reads:
         return []
-    known = reads if FLOWER_MU.isdisjoint(given.parameters) else reads | {"proximal_mu"}
-    unread = (name for name in TRAINING_FIELDS if name not in known)
+    gets_mu_as_parameter = not FLOWER_MU.isdisjoint(given.parameters)
+    used = reads | {"proximal_mu"} if gets_mu_as_parameter else reads
+    unread = (name for name in TRAINING_FIELDS if name not in used)
     return [name for name in unread if getattr(given, name) != TrainConfig.model_fields[name].default]

@@ -1,4 +1,9 @@
-"""The client's HTTP application and its server."""
+"""The client's HTTP application and its server.
+
+A client in a pod or a local run serves the *job API*, to which the operator posts tasks. A *host* does so for many
+clients. A *member*, which another organisation runs, only connects out: it fetches the same requests from the job's
+server, and passes them to its job API in memory.
+"""
 
 import asyncio
 import logging
@@ -50,32 +55,33 @@ def create_app(
     Without arguments, it is for ``uvicorn fedjob_client.app:create_app --factory``.
     """
     settings = settings or Settings()
+    is_member = bool(settings.server_urls)
 
     @asynccontextmanager
     async def lifespan(app: Application) -> AsyncIterator[None]:
         async with _session(settings) as session, AsyncExitStack() as stack:
             service = Service(settings, loaded, session, recorder or MetricsRecorder())
             app.state.service = api.state.service = service
-            if service.guard is not None:
+            if service.guard is not None:  # a site's agent has started this member
                 stack.callback(service.guard.close)
             stack.push_async_callback(service.close)
-            if settings.server_urls:
+            if is_member:
                 member = await stack.enter_async_context(background(Membership(service, api).run(), "membership"))
-                member.add_done_callback(_end_with)
+                member.add_done_callback(_exit_if_failed)
             yield
 
-    others = probe_router if isinstance(loaded, LoadedHost) else simple_router
-    routers = [others] if settings.server_urls else [job_router, others]
+    basic_router = probe_router if isinstance(loaded, LoadedHost) else simple_router
+    routers = [basic_router] if is_member else [job_router, basic_router]
     is_model_server = loaded is not None and loaded.config.role is Role.SERVER
     public = {routes.HEALTH_PATH, routes.READY_PATH}
     if is_model_server:
         public.add(routes.PREDICT_PATH)
-    check = partial(_check, settings, public)
+    check = partial(_check_access, settings, public)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
-    if settings.server_urls:  # a member's job API is called in memory only
+    if is_member:  # its job API is called in memory only, so requests need no check
         api = Application(PROGRAM, [job_router], lambda *_: None, is_documented=False)
-    app.state.lab = Lab()
+    app.state.lab = Lab()  # the synthetic regressions that a client without a job trains
     app.state.api = api
     return app
 
@@ -85,14 +91,14 @@ def _session(settings: Settings) -> aiohttp.ClientSession:
     return open_session(settings.aggregator_token, settings.server_ca, tls=settings.tls, has_https=has_https)
 
 
-def _end_with(member: asyncio.Task[None]) -> None:
+def _exit_if_failed(member: asyncio.Task[None]) -> None:
     """Exit if the membership failed, since the client would keep running without taking part."""
     if not member.cancelled() and (error := member.exception()) is not None:
         _log.critical("the connection to the server has failed", exc_info=error)
         exit_now(EXIT_FATAL)
 
 
-def _check(settings: Settings, public: Collection[str], method: str, path: str, headers: Headers) -> None:
+def _check_access(settings: Settings, public: Collection[str], method: str, path: str, headers: Headers) -> None:
     """Check the token of a request, except for public paths; if the client has none, refuse foreign web pages."""
     if settings.token is None:
         check_host(headers.get("Host", ""), settings.client_url)

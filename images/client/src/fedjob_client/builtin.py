@@ -2,6 +2,8 @@
 
 A model supplies shapes, gradients and outputs. `BuiltinTrainer` adds a client's data, the choice between CPU and GPU,
 the loop over batches, and the metrics. Users may subclass it, so its own attributes begin with two underscores.
+
+For a table, the *preparation* is the encoding and scaling on which all sites have agreed before round 1.
 """
 
 import logging
@@ -52,11 +54,11 @@ from fedjob_protocol.training import SgdParameters
 EVALUATION_ROWS: Final = 4096
 """Examples that are evaluated at a time."""
 COMPILED_CNN_WORK: Final = 2_000_000_000
-"""Multiplications in convolutions from which compiling the kernels pays."""
+"""From this many multiplications in convolutions, compiling the kernels saves more time than it takes."""
 EVALUATION_SHARE: Final = 3
 """Ratio of the time to train on an example to the time to evaluate it."""
 LARGE_SCALE: Final = 10.0
-"""Smallest standard deviation that a warning is logged for; rare pixels from 0 to 1 do no harm."""
+"""A feature with a larger standard deviation causes a warning. Small ones, as of rarely set pixels, do no harm."""
 WEIGHTS_NEED_CPU: Final = "data.parameters.classWeights work on the CPU only"
 
 _log = logging.getLogger(__name__)
@@ -71,9 +73,10 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
     if algorithm := model_traits(name).algorithm:
         raise SettingsError(f"model.name: {name} needs the algorithm {algorithm}, and a job with the data set table")
     make = implementation(name)
-    kind = MODELS[name]
-    settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
-    model: Model = make(settings) if kind.model_fields else make()
+    parameters_class = MODELS[name]
+    settings = read_parameters(parameters_class, parameters, where="model.parameters", error=SettingsError)
+    has_parameters = bool(parameters_class.model_fields)
+    model: Model = make(settings) if has_parameters else make()
     return model
 
 
@@ -90,7 +93,7 @@ class BuiltinTrainer:
 
     __preparation: Preparation | None = None
     __min_cell = 1
-    """Fewest patients of a table that a metric or a bin is about."""
+    """A table's metrics, and the bins of its scores, have to cover at least this many patients."""
     evaluation_sums: Mapping[str, float] | None = None
     """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
 
@@ -133,9 +136,15 @@ class BuiltinTrainer:
         return trainer
 
     def __choose_once(self, context: ClientContext) -> None:
-        """Choose the device. The other clients of a host follow the first one, without its checks and log lines."""
-        problem = context.once(("built-in device", self.__device), lambda: self.__choice[1])
-        if "_BuiltinTrainer__choice" not in vars(self):
+        """Choose the device. Further clients in this process follow the first one, without its checks and log lines."""
+
+        def choose() -> str | None:
+            _, problem = self.__choice
+            return problem
+
+        problem = context.once(("built-in device", self.__device), choose)
+        has_chosen = "_BuiltinTrainer__choice" in vars(self)  # where the cached property is stored
+        if not has_chosen:
             gpu = None if problem else checked_gpu_training(self.__model, self.__train, self.dataset.num_classes)
             self.__choice = gpu, problem
 
@@ -147,7 +156,8 @@ class BuiltinTrainer:
     @property
     def device_problem(self) -> str | None:
         """The reason why ``device: Auto`` gave the CPU."""
-        return self.__choice[1]
+        _, problem = self.__choice
+        return problem
 
     @property
     def num_examples(self) -> int:
@@ -197,7 +207,8 @@ class BuiltinTrainer:
     def problem(self, params: Params) -> tuple[Model, Split, tuple[float, ...] | None]:
         """Return model, examples and class weights for another loop; raise `TrainerError` if ``params`` do not fit."""
         self.__check_shapes(params)
-        return self.__model, self.__train, self.__preparation.class_weights if self.__preparation else None
+        class_weights = self.__preparation.class_weights if self.__preparation else None
+        return self.__model, self.__train, class_weights
 
     def stay_on_cpu(self, reason: str) -> None:
         """Give up the GPU, if it was chosen."""
@@ -241,36 +252,46 @@ class BuiltinTrainer:
             self.evaluation_sums = {"rows": len(test), "loss": loss, "correct": correct} if self.__preparation else None
             return {"loss": loss / len(test), "accuracy": correct / len(test)} | self.__ranking(model, params, test)
         y = test.y
-        if self.__preparation:  # in the units of the files, but centred
+        if self.__preparation:  # undo the scaling of the label; its centring affects no metric
             y = y * self.__preparation.scale
             loss = loss * self.__preparation.scale**2
             self.evaluation_sums = {"rows": len(y), "loss": loss, "y": float(y.sum()), "yy": float(y @ y)}
-        spread = float(((y - y.mean()) ** 2).sum())
+        total_squares = float(((y - y.mean()) ** 2).sum())
         metrics = {"loss": loss / len(test), "rmse": float(np.sqrt(loss / len(test)))}
-        return metrics | ({"r2": 1 - loss / spread} if spread > 0 else {})
+        if total_squares > 0:
+            metrics["r2"] = 1 - loss / total_squares
+        return metrics
 
     def __ranking(self, model: Model, params: Params, test: Split) -> Metrics:
         """Return AUC, sensitivity and specificity: of two classes, and of more if the examples are not images."""
-        if self.dataset.num_classes != 2 and (self.dataset.image or (self.dataset.num_classes or 0) > MAX_LABELS):
+        classes = self.dataset.num_classes or 0
+        has_too_many_classes = classes > MAX_LABELS
+        if classes != 2 and (self.dataset.image or has_too_many_classes):
             return {}
         parts = (test.x[begin : begin + EVALUATION_ROWS] for begin in range(0, len(test), EVALUATION_ROWS))
         probabilities = np.concatenate([model.outputs(params, part) for part in parts])
         if not np.isfinite(probabilities).all():
             self.evaluation_sums = None
             return {}
-        if probabilities.shape[1] == 2 and (self.__preparation or self.__has_enough_patients(test)):  # tables check it
+        is_binary = probabilities.shape[1] == 2
+        is_table = bool(self.__preparation)  # its trainer checks the number of patients itself
+        if is_binary and (is_table or self.__has_enough_patients(test)):
             self.evaluation_sums = {
                 **(self.evaluation_sums or {}),
                 **class_sums(probabilities, test.y, self.__min_cell, test.patients),
             }
-        return class_metrics(probabilities, test.y, self.__min_cell if self.__preparation else 1, test.patients)
+        min_cell = self.__min_cell if is_table else 1
+        return class_metrics(probabilities, test.y, min_cell, test.patients)
 
     def __survival_metrics(self, params: Params, test: Split) -> Metrics:
         loss = self.__model.score(params, test.x, test.y).loss
         sums = concordance_sums(self.__model.outputs(params, test.x), test.y)
         self.evaluation_sums = {"rows": len(test), "loss": loss, **sums}
-        is_told = sums["pairs"] > 0 and count_patients(test.y > 0, test.patients) >= self.__min_cell
-        return {"loss": loss / len(test)} | ({"concordance": sums["concordant"] / sums["pairs"]} if is_told else {})
+        metrics = {"loss": loss / len(test)}
+        has_event = test.y > 0
+        if sums["pairs"] > 0 and count_patients(has_event, test.patients) >= self.__min_cell:
+            metrics["concordance"] = sums["concordant"] / sums["pairs"]
+        return metrics
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return one output per row of ``inputs``. A flat list of numbers is one feature each."""
@@ -295,10 +316,12 @@ class BuiltinTrainer:
     @property
     def __gpu(self) -> TrainOnGpu | None:
         """Training on the GPU, which keeps the examples over rounds; ``None`` to use the CPU."""
-        return self.__choice[0]
+        gpu, _ = self.__choice
+        return gpu
 
     @cached_property
     def __choice(self) -> tuple[TrainOnGpu | None, str | None]:
+        """Training on the GPU, if it is used, and the reason if ``device: Auto`` gave the CPU."""
         if self.__preparation and self.__preparation.class_weights:
             if self.__device is Device.GPU:
                 raise SettingsError(f"device is GPU, but {WEIGHTS_NEED_CPU}")
@@ -315,16 +338,17 @@ class BuiltinTrainer:
         """Return the fastest way to compute the gradient."""
         x = self.__train.x
         y = self.__train.y
-        if config.batch_size >= len(y):  # sums over blocks of sparse rows would round differently
+        is_full_batch = config.batch_size >= len(y)
+        if is_full_batch:  # make sparse rows dense: sums over blocks of them would round differently
             x = np.asarray(x)
         epochs = epochs_of(config, len(y))
-        model = self.__model_for(min(len(y) * epochs, steps_of(config, len(y)) * config.batch_size))
+        examples_seen = min(len(y) * epochs, steps_of(config, len(y)) * config.batch_size)
+        model = self.__model_for(examples_seen)
         if self.__preparation and self.__preparation.class_weights:
             return weighted_gradient(model, x, y, self.__preparation.class_weights)
-        pays = (type(model) is LinearRegression and gram_pays(x.shape[1], epochs)) or (
-            type(model) is LogisticRegression and kernel_pays(x.size, epochs)
-        )
-        if pays and config.batch_size >= len(y):
+        gram_is_faster = type(model) is LinearRegression and gram_pays(x.shape[1], epochs)
+        kernel_is_faster = type(model) is LogisticRegression and kernel_pays(x.size, epochs)
+        if is_full_batch and (gram_is_faster or kernel_is_faster):
             return lambda params, out, _rows: self.__full_gradient(params, out)
 
         def gradient(params: Params, out: Params, rows: Array | None) -> Sums:
@@ -335,7 +359,7 @@ class BuiltinTrainer:
         return gradient
 
     def __model_for(self, examples: int) -> Model:
-        """Return the implementation that is faster for a number of training steps' examples."""
+        """Return the model, or its compiled form if training on so many examples repays the compilation."""
         if not isinstance(self.__model, Cnn) or examples * self.__convolution_work < COMPILED_CNN_WORK:
             return self.__model
         return self.__compiled_cnn
@@ -344,7 +368,9 @@ class BuiltinTrainer:
     def __convolution_work(self) -> int:
         """Multiplications of one image's forward pass in both convolutions."""
         height, width, _ = self.dataset.image or (0, 0, 0)
-        return height * width * math.prod(self.__shapes["w1"]) + height * width // 4 * math.prod(self.__shapes["w2"])
+        pixels = height * width
+        pooled_pixels = pixels // 4
+        return pixels * math.prod(self.__shapes["w1"]) + pooled_pixels * math.prod(self.__shapes["w2"])
 
     @cached_property
     def __compiled_cnn(self) -> Model:
@@ -364,7 +390,8 @@ class BuiltinTrainer:
             x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self.__model.dtype)
         if not self.__model.is_classifier:
             return Split(x=x, y=split.y.astype(np.float64), patients=split.patients)
-        classes = known_classes(self.dataset.num_classes if split.y.dtype.kind == "i" else None)
+        has_class_labels = split.y.dtype.kind == "i"
+        classes = known_classes(self.dataset.num_classes if has_class_labels else None)
         if isinstance(self.__model, Family) and self.__model.traits.is_binary and classes != 2:
             raise DataError(
                 f"model logistic: this data set has {classes} classes, expected 2; use softmax, or code its labels "
@@ -413,7 +440,8 @@ def _warn_of_scales(split: Split) -> None:
     varying = np.flatnonzero(deviations)
     if len(varying) == 0:
         return
-    least, most = (int(varying[choose(deviations[varying])]) for choose in (np.argmin, np.argmax))
+    least = int(varying[np.argmin(deviations[varying])])
+    most = int(varying[np.argmax(deviations[varying])])
     if deviations[most] > LARGE_SCALE:
         names = split.names or tuple(map(str, range(split.x.shape[1])))
         _log.warning(

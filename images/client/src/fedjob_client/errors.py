@@ -1,4 +1,8 @@
-"""Exceptions of the client, and how they are described in a job's status."""
+"""Exceptions of the client, and how they are described in a job's status.
+
+A *member* is a client that another organisation, a *site*, runs. Its errors may quote patient data, so
+`public_message` selects the text that the job's server may read.
+"""
 
 import os
 import sysconfig
@@ -121,7 +125,7 @@ class Cancelled(FedJobError):  # noqa: N818 - not an error: trainers let it pass
 MESSAGE_END: Final = 450
 """Characters that are kept at both ends of a long message."""
 _LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")), "<")
-"""Prefixes of the file names of installed and of generated code."""
+"""Prefixes of the file names of installed code, and of generated code such as ``<string>``."""
 
 
 def public_message(error: BaseException) -> str | None:
@@ -145,7 +149,7 @@ def one_line(error: BaseException) -> str:
     except Exception:  # noqa: BLE001 - the user's own __str__
         text = "its message cannot be read"
     words = " ".join(text.split())
-    if len(words) > 2 * MESSAGE_END + 5:
+    if len(words) > 2 * MESSAGE_END + len(" ... "):
         words = f"{words[:MESSAGE_END]} ... {words[-MESSAGE_END:]}"
     return f"{type(error).__name__}: {words}" if words else type(error).__name__
 

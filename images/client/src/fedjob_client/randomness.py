@@ -33,7 +33,9 @@ TWISTER: Final = slice(24, 24 + 624 * 8)
 """Bytes of the Mersenne Twister's words in the state of a CPU generator (ATen/CPUGeneratorImpl.cpp)."""
 
 _marked: set[str] = set()
+"""The names that `mark_private` has got."""
 _on_mark: list[Callable[[], None]] = []
+"""The functions to call when `mark_private` makes this process private."""
 
 
 def mark_private(name: str) -> None:
@@ -108,7 +110,8 @@ class _ImportWatcher:
         if name not in self._names:
             return None
         others = (finder for finder in sys.meta_path if not isinstance(finder, _ImportWatcher))
-        spec = next(filter(None, (finder.find_spec(name, path, target) for finder in others)), None)
+        specs = (finder.find_spec(name, path, target) for finder in others)
+        spec = next(filter(None, specs), None)
         if spec is not None and spec.loader is not None:
             execute = spec.loader.exec_module
 
@@ -126,7 +129,8 @@ def _seed_secretly() -> None:
     if torch := sys.modules.get("torch"):
         torch.manual_seed(secrets.randbits(63))
         _scrambled(torch.default_generator)
-    if hasattr(sys.modules.get("opacus"), "PrivacyEngine"):
+    is_opacus_imported = hasattr(sys.modules.get("opacus"), "PrivacyEngine")
+    if is_opacus_imported:
         _protect_opacus()
 
 
@@ -144,21 +148,23 @@ def _scrambled(generator: Any) -> Any:
 def _protect_opacus() -> None:
     """Give noise and sampling generators of their own, since a training may seed the global ones again."""
     optimizer = sys.modules["opacus.optimizers"].DPOptimizer
-    for kind in _family(optimizer):
+    for kind in _with_subclasses(optimizer):
         if "add_noise" in vars(kind):
             kind.add_noise = _with_secret_generator(kind.add_noise, lambda owner: owner.params[0].device)
     sampler = sys.modules["opacus.utils.uniform_sampler"].UniformWithReplacementSampler
     sampler.__iter__ = _with_secret_generator(sampler.__iter__, lambda _: "cpu")
 
 
-def _family(kind: Any) -> set[Any]:
-    return {kind}.union(*map(_family, kind.__subclasses__()))
+def _with_subclasses(kind: Any) -> set[Any]:
+    return {kind}.union(*map(_with_subclasses, kind.__subclasses__()))
 
 
 def _with_secret_generator(method: Callable[..., Any], device_of: Callable[[Any], Any]) -> Callable[..., Any]:
     @wraps(method)
     def protected(owner: Any, *arguments: Any, **named: Any) -> Any:
-        if owner.generator is None or "torchcsprng" not in sys.modules:  # the generators of secure_mode stay
+        # In its secure_mode, Opacus has a cryptographic generator from torchcsprng, which is kept.
+        has_secure_generator = owner.generator is not None and "torchcsprng" in sys.modules
+        if not has_secure_generator:
             owner.generator = _scrambled(sys.modules["torch"].Generator(device_of(owner)))
         return method(owner, *arguments, **named)
 

@@ -1,4 +1,10 @@
-"""Settings of a client process. Must not import NumPy, which reads environment variables that are set here."""
+"""Settings of a client process, from its options and its environment.
+
+A client in a pod or a local run gets its job from the environment. A *member* is one that another organisation, a
+*site*, runs: it registers at ``--server-url``, and gets its job from there.
+
+This module must not import NumPy, which reads environment variables that are set here.
+"""
 
 import hmac
 import ipaddress
@@ -40,7 +46,7 @@ NUMBA_OCCUPANCY_VARIABLE: Final = "NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"
 
 
 class _Unstated(int):
-    """A default that can be told from the same number in an option."""
+    """A default value that ``is`` can distinguish from the same number given by the user."""
 
 
 _ONE_BY_DEFAULT: Final = _Unstated(1)
@@ -96,8 +102,9 @@ class Settings(ServerSettings):
 
     def threads_for(self, config: ClientConfig) -> int:
         """Return the threads of a job: by default, all cores for a model whose bits do not depend on that."""
-        model = None if config.trainer else config.model.name
-        if self.threads is _ONE_BY_DEFAULT and model_traits(model).uses_all_cores:
+        built_in_model = None if config.trainer else config.model.name
+        is_default = self.threads is _ONE_BY_DEFAULT
+        if is_default and model_traits(built_in_model).uses_all_cores:
             return usable_cores()
         return int(self.threads)
 
@@ -114,7 +121,7 @@ class Settings(ServerSettings):
         except TlsError as error:
             raise SettingsError(str(error)) from error
         try:
-            RegisterRequest(client_url=self.client_url, group=self.group)
+            RegisterRequest(client_url=self.client_url, group=self.group)  # only to validate the two
         except ValidationError as problem:
             raise SettingsError(first_error(problem.errors())) from None
         if self.server_ca is not None:
@@ -124,15 +131,16 @@ class Settings(ServerSettings):
                 raise SettingsError(f"--server-ca {self.server_ca}: has no usable certificate: {error}") from error
         if self.site != NO_SITE and not self.server_urls:
             raise SettingsError("--site, --data and --trainer require --server-url")
-        if need := need_of_agent(self.site):
-            raise SettingsError(need)
+        if problem_without_agent := need_of_agent(self.site):  # some rules work only in a federation's agent
+            raise SettingsError(problem_without_agent)
         allows_similar_rows = self.site.statistics is not None and self.site.statistics.allow_similar_rows
         if self.site.strict and self.state_dir is None and not allows_similar_rows:
             raise SettingsError(
                 "strict: the site has to remember the rows that jobs use; name a folder with --state-dir"
             )
         for url in self.server_urls:
-            if not _is_loopback(_host(url)) and url.startswith("http://") and not self.insecure:
+            is_remote = not _is_loopback(_host(url))
+            if is_remote and url.startswith("http://") and not self.insecure:
                 raise SettingsError(
                     f"{url}: http:// sends tokens and updates unencrypted to another machine; use https://, or allow "
                     f"it with --insecure ({INSECURE_VARIABLE}=1)"
@@ -160,7 +168,7 @@ def _is_loopback(host: str) -> bool:
 
 def state_folder(environment: Mapping[str, str], port: int) -> Path | None:
     """Return the folder of a member, one per user and port; ``None`` if there is no such folder."""
-    if port == 0:
+    if port == 0:  # the system picks another port at each start
         return None
     home = environment.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")  # noqa: PTH111 - never fails
     folder = Path(home) / "fedjob" / f"client-{port}"
@@ -177,7 +185,9 @@ def read_config(environment: Mapping[str, str]) -> ClientConfig | None:
         return None
     try:
         text = long_variable(environment, CONFIG_VARIABLE)
-        return (ConfigWithCode if ARCHIVE_VARIABLE in environment else ClientConfig).model_validate_json(text)
+        has_user_code = ARCHIVE_VARIABLE in environment
+        config_class = ConfigWithCode if has_user_code else ClientConfig
+        return config_class.model_validate_json(text)
     except ValidationError as problem:
         raise SettingsError(f"{CONFIG_VARIABLE}: {describe(problem, ClientConfig)}") from None
     except ValueError as problem:
@@ -201,5 +211,5 @@ def set_identity(environment: MutableMapping[str, str], config: ClientConfig) ->
         "FEDJOB_CLIENT_GROUP": config.group,
     }
     for name, value in identity.items():
-        if environment.get(name) != value:  # the C library searches all variables, and never frees the old value
+        if environment.get(name) != value:  # setting one is slow, and the C library never frees the old value
             environment[name] = value

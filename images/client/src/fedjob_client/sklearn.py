@@ -65,7 +65,7 @@ class SklearnTrainer:
         """Return zeros for linear models, and the estimator's random parameters for perceptrons."""
         estimator = self.__fresh(TrainConfig(round=0, seed=seed))
         params = _arrays(estimator)
-        is_linear = hasattr(estimator, SINGLE[0])
+        is_linear = hasattr(estimator, "coef_")
         return {name: np.zeros_like(array) for name, array in params.items()} if is_linear else params
 
     @classmethod
@@ -84,10 +84,10 @@ class SklearnTrainer:
         estimator = self.__with(params, config)
         x = _rows(self.data.train.x)
         y = self.data.train.y
-        order = np.random.Generator(np.random.PCG64(config.seed))
+        generator = np.random.Generator(np.random.PCG64(config.seed))
         metrics: dict[str, float] = {}
         for epoch in range(1, config.epochs + 1):
-            rows = order.permutation(len(y))
+            rows = generator.permutation(len(y))
             estimator.partial_fit(x[rows], y[rows])
             metrics = self.__score(estimator, x, y)
             config.on_epoch(epoch, metrics)
@@ -104,7 +104,8 @@ class SklearnTrainer:
         """Return class probabilities if the estimator has them, else its predictions."""
         estimator = self.__with(params, TrainConfig(round=0))
         rows = _rows(np.asarray(inputs, dtype=self.__example.dtype))
-        answer: Array = np.asarray(getattr(estimator, "predict_proba", estimator.predict)(rows))
+        predict = getattr(estimator, "predict_proba", estimator.predict)
+        answer: Array = np.asarray(predict(rows))
         return answer
 
     @property
@@ -125,13 +126,14 @@ class SklearnTrainer:
         if "random_state" in estimator.get_params(deep=False):
             estimator.set_params(random_state=config.seed % 2**32)
         classes = self.data.num_classes
-        like = self.__example
+        example = self.__example
+        is_regression = classes is None
         labels = np.zeros(1) if classes is None else np.arange(classes)
-        known = {} if classes is None else {"classes": labels}
+        fit_options = {} if is_regression else {"classes": labels}
         with warnings.catch_warnings():
-            # The batch is larger than these few rows, which only create the arrays.
+            # Fitting rows of zeros only creates the arrays. It may warn that they are fewer than the batch size.
             warnings.simplefilter("ignore")
-            estimator.partial_fit(np.zeros((len(labels), like.size), like.dtype), labels, **known)
+            estimator.partial_fit(np.zeros((len(labels), example.size), example.dtype), labels, **fit_options)
         return estimator
 
     def __with(self, params: Params, config: TrainConfig) -> Any:
@@ -144,16 +146,19 @@ class SklearnTrainer:
         return estimator
 
     def __score(self, estimator: Any, x: Array, y: Array) -> dict[str, float]:
-        if self.data.num_classes is None:
-            guesses = estimator.predict(x)
-            squares = float(np.mean((guesses - y) ** 2))
-            spread = float(np.mean((y - y.mean()) ** 2))
-            metrics = {"loss": squares, "rmse": squares**0.5}
-            return metrics | ({"r2": 1 - squares / spread} if spread > 0 else {})
+        is_regression = self.data.num_classes is None
+        if is_regression:
+            predictions = estimator.predict(x)
+            mean_squared_error = float(np.mean((predictions - y) ** 2))
+            variance = float(np.mean((y - y.mean()) ** 2))
+            metrics = {"loss": mean_squared_error, "rmse": mean_squared_error**0.5}
+            if variance > 0:
+                metrics["r2"] = 1 - mean_squared_error / variance
+            return metrics
         metrics = {"accuracy": float(np.mean(estimator.predict(x) == y))}
         if hasattr(estimator, "predict_proba"):  # depends on the estimator's settings
-            right = estimator.predict_proba(x)[np.arange(len(y)), y]
-            metrics["loss"] = float(-np.mean(np.log(np.maximum(right, 1e-15))))
+            true_class_probabilities = estimator.predict_proba(x)[np.arange(len(y)), y]
+            metrics["loss"] = float(-np.mean(np.log(np.maximum(true_class_probabilities, 1e-15))))
         return metrics
 
 

@@ -1,4 +1,8 @@
-"""Test an algorithm or a strategy without processes, with the survey, the steps and the exact sums of a job."""
+"""Test an algorithm or a strategy without processes, with the survey, the steps and the exact sums of a job.
+
+The *survey* compares the columns of the sites' tables before round 1. Its result is the *preparation*: the encoding and
+scaling that all sites use.
+"""
 
 import csv
 import os
@@ -76,8 +80,10 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
     named = (
         dict(sites) if isinstance(sites, Mapping) else {f"site-{position}": site for position, site in enumerate(sites)}
     )
-    kinds = {callable(getattr(site, "train", None)) for site in named.values()}
-    if len(kinds) != 1 or rounds < 1:
+    are_trainers = [callable(getattr(site, "train", None)) for site in named.values()]
+    are_tables = not any(are_trainers)
+    is_mixed = any(are_trainers) and not all(are_trainers)
+    if not named or is_mixed or rounds < 1:
         raise SettingsError("simulate needs at least one round and one site, and either only tables or only trainers")
     if participants and algorithm.traits.needs_all_sites:
         raise SettingsError("participants: the algorithm has the trait needs_all_sites; remove one of them")
@@ -85,7 +91,7 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
     warnings = tuple[str, ...]()
     try:
         with TemporaryDirectory(prefix="fedjob-tables-") as folder:
-            if kinds == {False}:
+            if are_tables:
                 limits = OWN_CLIENT if statistics is None else Disclosure.model_validate(statistics)
                 named = _table_trainers(algorithm, named, model, parameters or {}, limits, Path(folder))
                 survey, preparation = survey_here(named)
@@ -131,7 +137,8 @@ def _table_trainers(
         data = DataConfig(name=TABLE, path=os.fspath(path), parameters=dict(parameters))
         identity: dict[str, Any] = {"index": index, "name": site, "group": site, "seed": 0, "model": model}
         config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, data=data, **identity)
-        if limits is not OWN_CLIENT:
+        has_site_policy = limits is not OWN_CLIENT
+        if has_site_policy:
             is_strict = trainer_part_of(config, algorithm).needs_strict_policy
             data = OfferedData(**dict(data), offer=_offer(parameters, limits, is_strict=is_strict))
             config = config.model_copy(update={"data": data})
@@ -141,7 +148,7 @@ def _table_trainers(
 
 
 def _offer(parameters: Mapping[str, Any], limits: Disclosure, *, is_strict: bool) -> Offer:
-    """Return the terms of a member whose policy leaves all parameters to the job."""
+    """Return the terms on which a site offers its table, if its policy leaves all data parameters to the job."""
     strict = StrictTerms(allows_site_estimates=limits.allow_site_estimates is not False)
     return Offer(
         own=frozenset(),
@@ -155,9 +162,10 @@ def _offer(parameters: Mapping[str, Any], limits: Disclosure, *, is_strict: bool
 
 
 def _written(columns: Any, path: Path) -> Path:
-    """Write columns to a file, so that the reader of a job decides their kinds."""
+    """Write columns to a CSV file, so that their types are inferred as in a real job."""
     cells = [["NA" if cell is None else cell for cell in columns[name]] for name in columns]
-    if len(lengths := {*map(len, cells)}) != 1:
+    lengths = {len(column) for column in cells}
+    if len(lengths) != 1:
         raise DataError(f"{path.stem}: its columns have {sorted(lengths)} cells; give each the same number")
     with path.open("w", newline="", encoding="utf-8") as file:
         csv.writer(file).writerows([list(columns), *zip(*cells, strict=True)])

@@ -247,7 +247,9 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
     missing = [method for method in ("init", "train") if not callable(getattr(trainer, method, None))]
     if missing:
         raise TrainerError(f"trainer {name} has no method {' and no method '.join(missing)}")
-    getattr(trainer, "_fedjob_end_construction", _ignore)()  # before a stored state changes a TorchTrainer's module
+    # A TorchTrainer notes its module as the constructors have left it, before a stored state changes it.
+    end_construction = getattr(trainer, "_fedjob_end_construction", _ignore)
+    end_construction()
     return cast("Trainer", trainer)
 
 
@@ -259,10 +261,11 @@ def _name_of(factory: TrainerFactory) -> str:
 
 
 def _takes_argument(factory: TrainerFactory) -> bool:
-    return _binds_one(factory) if isinstance(factory, Hashable) else _binds_one.__wrapped__(factory)
+    without_cache = _binds_one.__wrapped__
+    return _binds_one(factory) if isinstance(factory, Hashable) else without_cache(factory)
 
 
-@lru_cache(maxsize=4)  # a host asks for each call, and a signature takes as long as a small constructor
+@lru_cache(maxsize=4)  # a process with many clients creates trainers often, and reading a signature is slow
 def _binds_one(factory: TrainerFactory) -> bool:
     try:
         inspect.signature(factory).bind(object())

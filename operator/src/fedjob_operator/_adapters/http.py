@@ -1,7 +1,10 @@
-"""Perform the decision's calls to aggregators and clients over HTTP.
+"""Make the operator's calls to aggregators and clients over HTTP.
 
 The reconcile loop passes each action, such as opening a round, to `HttpPrograms`. That maps it to a route, adds the
 pod's credential, and parses the answer or raises `CallError`. The loop repeats failed calls.
+
+A *step* is a task for clients, such as a training. A *host* is a process with many clients, and a *party* one that
+takes part in secure aggregation. *Released* routes and tasks are those of clients from earlier releases of fedjob.
 """
 
 import asyncio
@@ -50,7 +53,7 @@ ANSWER_SECONDS: Final = 10.0
 MAX_ANSWER_BYTES: Final = 8 << 20
 """Size limit of an aggregator's answer; a round with 10,000 contributors takes half of it."""
 MAX_CLIENT_BYTES: Final = 1 << 20
-_OF_CLIENTS: Final = (ClientInfo, StepView, TaskView, EvaluationView, SurveyView, PartyView)
+_CLIENT_ANSWERS: Final = (ClientInfo, StepView, TaskView, EvaluationView, SurveyView, PartyView)
 _STEP_ROUTES: Final[Mapping[type[Message], tuple[str, type[Message]]]] = {
     StepTask: (routes.STEP_PATH, StepView),
     RosterTask: (routes.ROSTER_PATH, PartyView),
@@ -98,12 +101,13 @@ class HttpPrograms:
             problem = f"{path_of(first['loc'])}: {first['msg']}"
             message = f"{where}: the answer is not a valid {request.answer.__name__}: {problem}"
             release = headers.get(routes.VERSION_HEADER, "0.1.0 or older")[:40]
-            if release == routes.__version__ or routes.PROTOCOL_HEADER not in headers:
+            is_other_release = routes.PROTOCOL_HEADER in headers and release != routes.__version__
+            if not is_other_release:
                 raise CallError(message) from error
             versions = f"the peer is fedjob {printable(release)}, this program is {routes.__version__}"
             raise CallError(f"{versions}; {message}", code=ErrorCode.UNSUPPORTED_PROTOCOL) from error
         if isinstance(action, actions.AskClients) and action.api is not actions.ClientApi.STEPS:
-            return step_view(action.task, answer)
+            return step_view(action.task, answer)  # converts the answer of an earlier release
         return answer
 
     async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
@@ -121,11 +125,8 @@ class HttpPrograms:
             headers["Content-Type"] = "application/json"
         # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
-        most = (
-            MAX_CLIENT_BYTES
-            if request.answer in _OF_CLIENTS and not _is_for_several(request.body)
-            else MAX_ANSWER_BYTES
-        )
+        is_from_one_client = request.answer in _CLIENT_ANSWERS and not _is_for_several(request.body)
+        max_bytes = MAX_CLIENT_BYTES if is_from_one_client else MAX_ANSWER_BYTES
         try:
             # No redirects: they would carry the credential elsewhere.
             async with (
@@ -139,19 +140,22 @@ class HttpPrograms:
                     allow_redirects=False,
                 ) as response,
             ):
-                return response.status, await _read(response, most), response.headers
+                return response.status, await _read(response, max_bytes), response.headers
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
 
     def _target(self, url: str) -> dict[str, Any]:
-        """Return the arguments of a request that decide who may answer it."""
+        """Return the URL of a request, and the arguments that verify its server's certificate."""
         if self.via:
             return {"url": self.via(url)}
         return verified(url, self._authority if url.startswith("https://") else None)
 
     @cached_property
     def _authority(self) -> str:
-        # The job has one of the two, and nobody can derive the other without its key.
+        """The job's certificate authority, for both types of key.
+
+        The job uses only one. Trusting the other is safe, since it too can only be derived from the job's key.
+        """
         return Authority(self.job_key).certificate() + Authority(self.job_key, is_ed25519=True).certificate()
 
 
@@ -188,11 +192,12 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
         case actions.StartTask() | actions.AskClients():
             return _step_request(action)
         case actions.AskParty():
-            return _to_host(*_STEP_ROUTES[type(action.task)], action.task)
+            path, answer = _STEP_ROUTES[type(action.task)]
+            return _long_poll(path, answer, action.task)
         case actions.SendSeeds():
             return _HttpCall("PUT", routes.SEEDS_PATH.format(round_number=action.round), RoundView, action.seeds)
         case actions.CountExamples():
-            return _to_host(routes.HOST_COUNTS_PATH, Counts, action.request)
+            return _long_poll(routes.HOST_COUNTS_PATH, Counts, action.request)
 
 
 def _step_request(action: actions.StartTask | actions.AskClients) -> _HttpCall:
@@ -202,9 +207,10 @@ def _step_request(action: actions.StartTask | actions.AskClients) -> _HttpCall:
     if isinstance(action, actions.StartTask):
         return _HttpCall("POST", path.format(round_number=action.round), answer, body)
     if _is_for_several(body):
-        return _to_host(path, answer, body)
-    # The released survey has no poll.
-    wait = EVALUATE_WAIT_SECONDS if answer in (StepView, EvaluationView) else LOAD_SECONDS
+        return _long_poll(path, answer, body)
+    # A client of an earlier release answers a survey of its table only when that is complete.
+    is_long_poll = answer in (StepView, EvaluationView)
+    wait = EVALUATE_WAIT_SECONDS if is_long_poll else LOAD_SECONDS
     return _HttpCall("POST", f"{path}?wait={EVALUATE_WAIT_SECONDS}", answer, body, wait=wait)
 
 
@@ -212,8 +218,8 @@ def _is_for_several(body: BaseModel | None) -> bool:
     return len(getattr(body, "clients", ())) > 1
 
 
-def _to_host(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
-    """Return a call that a host or a party answers with what it gets to within a long poll."""
+def _long_poll(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
+    """Return a call that a host or a party answers after at most `WATCH_SECONDS` with its results so far."""
     return _HttpCall("POST", f"{path}?wait={WATCH_SECONDS}", answer, body, wait=WATCH_SECONDS + LOAD_SECONDS)
 
 

@@ -2,6 +2,9 @@
 
 The hub is the program that the federation's sites connect to. The reconcile loop lists the sites there, announces the
 job's state, and uploads its code and its report.
+
+An announcement is valid for a limited time, its *lease*. It has the *analysis*, which describes the job to the sites,
+and the operator's *term*, which rises when another operator takes over.
 """
 
 import asyncio
@@ -46,9 +49,9 @@ View = TypeVar("View", bound=Message)
 POLL_SECONDS: Final = 20
 FILE_SECONDS: Final = 60
 FAREWELL_SECONDS: Final = 2.0
-"""Time limit of a call that the end of the lease can replace."""
+"""The time limit for pausing or ending a job at the hub. It can be short, since the lease ends the job anyway."""
 REPORT_ATTEMPTS: Final = 8
-"""Refusals and failed reads with one aggregator, after which the sites get the model without a report."""
+"""After so many refusals and failed reads with one aggregator, the sites get the model without a report."""
 MAX_READ_BYTES: Final = 64 << 20
 
 
@@ -96,15 +99,19 @@ class HttpHub:
                     await self._announce(job, Announce(term=last.term, analysis=last.analysis, state=JobState.PAUSED))
 
     async def forget(self, job: FederatedJob) -> None:
-        """End a deleted job before its lease does, if the hub answers. Absent sites still get a finished one's end."""
-        known = job.status.federation
-        if known and known.analysis and not known.is_published:
+        """Remove a deleted job from the hub before its lease ends, if the hub answers.
+
+        A job whose end is published stays there, so that sites which are offline still learn of it.
+        """
+        status = job.status.federation
+        if status and status.analysis and not status.is_published:
             with suppress(CallError, TimeoutError):
                 async with asyncio.timeout(FAREWELL_SECONDS):
                     await self._call(job, "DELETE", JOB_PATH.format(job=job.metadata.uid))
 
     async def _announce(self, job: FederatedJob, action: Announce) -> JobView:
         self._announced = action
+        # If the loop has seen a view of the job, the hub holds its answer until that changes.
         wait = POLL_SECONDS if action.seen else 0
         query = "?" + urlencode({"wait": wait, "seen": action.seen}) if wait else ""
         body = self._announcement(job, action).model_dump_json(by_alias=True)
@@ -113,6 +120,7 @@ class HttpHub:
         )
 
     def _announcement(self, job: FederatedJob, action: Announce) -> Announcement:
+        """Tell the hub how sites reach the aggregator of an active job, or the model of a complete one."""
         key = aggregator_key(self.job_key)
         url = action.aggregator
         last = resulting_model(job)
@@ -151,8 +159,10 @@ class HttpHub:
             for name, content in files.items():
                 await self._put(job, name, content)
         except CallError as error:
+            # The files were read, and the upload has failed without a refusal. That is retried without a limit.
             is_hub_absent = files is not None and error.code is None
-            self._report_failures[action.key] += not is_hub_absent
+            if not is_hub_absent:
+                self._report_failures[action.key] += 1
             if self._report_failures[action.key] < REPORT_ATTEMPTS:
                 raise
             return SharedReport(problem=str(error))
@@ -169,9 +179,10 @@ class HttpHub:
     async def _call(
         self, job: FederatedJob, method: str, path: str, body: str | bytes | None = None, wait: float = 0
     ) -> bytes:
-        self._access = access = self._access or await self.access(federation_of(job.spec) or "")
+        if self._access is None:
+            self._access = await self.access(federation_of(job.spec) or "")
         try:
-            return await self._send(access, method, path, body=body, wait=wait)
+            return await self._send(self._access, method, path, body=body, wait=wait)
         except CallError:
             self._access = None  # a hub that starts again has another port or pod
             raise
@@ -188,7 +199,10 @@ async def call_peer(
     wait: float = 0,
     most: int = MAX_ANSWER_BYTES,
 ) -> bytes:
-    """Make a request, whose body is JSON if it is text."""
+    """Send a request to a hub or an aggregator, and return its answer of at most ``most`` bytes.
+
+    A body that is text is sent as JSON. ``wait`` is the time that the peer may take in addition to the usual limit.
+    """
     url = peer.url + path
     where = f"{method} {url.partition('?')[0]}"
     headers = {
@@ -197,13 +211,20 @@ async def call_peer(
         routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
         routes.TOKEN_HEADER: peer.token,
     }
+    data: bytes | BytesIO | None
+    if isinstance(body, str):
+        data = body.encode()
+    elif body:
+        data = BytesIO(body)  # aiohttp sends a stream in pieces, without blocking the event loop
+    else:
+        data = body
     try:
         async with (
             asyncio.timeout(wait + ANSWER_SECONDS),
             session.request(
                 method,
                 **(verified(via(url)) if via else verified(url, peer.authority)),
-                data=body.encode() if isinstance(body, str) else body and BytesIO(body),
+                data=data,
                 headers=headers,
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
                 allow_redirects=False,

@@ -22,13 +22,16 @@ class StackedUpdates:
     epochs: Sequence[Sequence[Metrics]]
     """For each client, the metrics of its epochs. Those of the last are the training's."""
     step_sizes: Sequence[Mapping[str, float]] | None = None
-    """With `TrainConfig.correction`: for each client, `Update.step_sizes`."""
+    """With `TrainConfig.correction`, as for Scaffold: by client and tensor, the sum of its steps' effective rates."""
     validations: Sequence[Sequence[Metrics]] | None = None
     """For each client and epoch, further metrics that are not the training's."""
 
 
 class Group(Protocol):
-    """Trains clients of one round together. A client's bits depend neither on the others, nor on their number."""
+    """Trains clients of one round together.
+
+    A client's update is the same, bit for bit, whichever other clients train with it, and however many.
+    """
 
     @property
     def width(self) -> int:

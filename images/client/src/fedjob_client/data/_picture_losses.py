@@ -16,12 +16,15 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 
 FEWEST_LEVELS: Final = 32
-"""Without a window, 12 of 16 bits keep 17 levels, and 14 keep 65."""
+"""Fewer grey levels count as a loss. Without a window, a scan that uses 12 of 16 bits keeps 17, and one with 14, 65."""
 _SAMPLE_SIDE: Final = 256
 _BULK: Final = 0.99
 """Share of the pixels that are measured, so that a marker or a hot pixel hides no loss."""
 _TOLERATED_SHARE: Final = 0.05
-"""Of the pictures with more than 8 bits. The outer slices of a scan have little within any window."""
+"""If at most this share of the images with more than 8 bits lose grey levels, that is a note instead of a warning.
+
+The outer slices of a scan show little within any window.
+"""
 
 
 class Loss(Enum):
@@ -45,7 +48,7 @@ class Conversion:
 
     losses: tuple[Loss, ...] = ()
     value_range: tuple[float, float] | None = None
-    """Of the bulk of the stored values, if they have more than 8 bits."""
+    """The 1st and 99th percentile of the stored values, if they have more than 8 bits."""
 
 
 def sampled(pixels: Array) -> Array:
@@ -61,12 +64,14 @@ def loses_levels(stored: Array, converted: Array) -> bool:
 
 
 def level_count(values: Array) -> int:
-    """Return the number of values that make up the background, which is the most common, and the bulk of the rest."""
-    counts = np.sort(np.unique(values, return_counts=True)[1])[::-1]
-    foreground = np.cumsum(counts[1:])
+    """Count the distinct values that matter: the most common one, the background, and those of 99 % of the rest."""
+    _, counts = np.unique(values, return_counts=True)
+    most_common_first = np.sort(counts)[::-1]
+    foreground = np.cumsum(most_common_first[1:])
     if not len(foreground):
         return 1
-    return 2 + int(np.searchsorted(foreground, _BULK * foreground[-1]))
+    foreground_levels = int(np.searchsorted(foreground, _BULK * foreground[-1])) + 1
+    return 1 + foreground_levels
 
 
 def bulk_range(values: Array) -> tuple[float, float]:
@@ -77,7 +82,8 @@ def bulk_range(values: Array) -> tuple[float, float]:
 
 def usual_range(conversions: Sequence[Conversion]) -> str | None:
     """Describe the values of the pictures that lose grey levels, to help with the choice of a window."""
-    ranges = [each.value_range for each in conversions if each.value_range and Loss.GREY_LEVELS in each.losses]
+    lossy = [conversion for conversion in conversions if Loss.GREY_LEVELS in conversion.losses]
+    ranges = [conversion.value_range for conversion in lossy if conversion.value_range]
     if not ranges:
         return None
     low, high = np.median(ranges, axis=0)
@@ -86,14 +92,14 @@ def usual_range(conversions: Sequence[Conversion]) -> str | None:
 
 def described(conversions: Sequence[Conversion], *, tells_range: bool) -> tuple[list[str], list[str]]:
     """Return the notes and the warnings about the pictures of a site."""
-    counts = Counter(loss for each in conversions for loss in each.losses)
+    counts = Counter(loss for conversion in conversions for loss in conversion.losses)
     warnings = [loss.value for loss in Loss if counts[loss] and loss is not Loss.GREY_LEVELS]
     if not counts[Loss.GREY_LEVELS]:
         return [], warnings
     line = Loss.GREY_LEVELS.value
     if tells_range:
         line += f"; {usual_range(conversions)}"
-    deep_pictures = sum(each.value_range is not None for each in conversions)
-    if counts[Loss.GREY_LEVELS] <= _TOLERATED_SHARE * deep_pictures:
+    beyond_8_bits = sum(conversion.value_range is not None for conversion in conversions)
+    if counts[Loss.GREY_LEVELS] <= _TOLERATED_SHARE * beyond_8_bits:
         return [line], warnings
     return [], [line, *warnings]

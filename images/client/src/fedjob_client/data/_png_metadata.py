@@ -10,17 +10,25 @@ from typing import Final
 SIGNATURE: Final = b"\x89PNG\r\n\x1a\n"
 _METADATA: Final = (b"tEXt", b"zTXt", b"iTXt", b"eXIf", b"tIME", b"iCCP")
 _FRAME_BYTES: Final = 12
-"""Length, type and checksum of a chunk."""
+"""The bytes of a chunk besides its data: length and type before them, and a checksum after them, with 4 each."""
 
 
 def without_damaged_metadata(content: bytes) -> bytes:
     """Return a PNG without the metadata whose checksum is wrong, as after a name was overwritten in place."""
     kept = [SIGNATURE]
     start = len(SIGNATURE)
-    while (kind := content[start + 4 : start + 8]).isalpha() and kind != b"IDAT":  # Pillow checks no later chunk
-        end = start + int.from_bytes(content[start : start + 4]) + _FRAME_BYTES
+    while True:
+        kind = content[start + 4 : start + 8]
+        if not kind.isalpha():  # the end of the file, or no chunk
+            break
+        if kind == b"IDAT":  # the pixels begin, and Pillow checks no later chunk
+            break
+        data_length = int.from_bytes(content[start : start + 4])
+        end = start + data_length + _FRAME_BYTES
         chunk = content[start:end]
-        if kind not in _METADATA or zlib.crc32(chunk[4:-4]) == int.from_bytes(chunk[-4:]):
+        stored_checksum = int.from_bytes(chunk[-4:])
+        is_damaged_metadata = kind in _METADATA and zlib.crc32(chunk[4:-4]) != stored_checksum
+        if not is_damaged_metadata:
             kept.append(chunk)
         start = end
     return b"".join([*kept, content[start:]])

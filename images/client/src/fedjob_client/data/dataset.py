@@ -117,7 +117,7 @@ class Dataset:
     @property
     def loaded_test(self) -> Split | None:
         """Held-out examples, if they were read already."""
-        return self.__dict__.get("test")
+        return self.__dict__.get("test")  # where the cached property is stored
 
     @property
     def loaded(self) -> Split | None:
@@ -130,9 +130,9 @@ class Dataset:
         train = self._read_train
         test = self._read_test
         other = Dataset(train=lambda: change(train()), test=lambda: change(test()), count_classes=self._count_classes)
-        other.__dict__.update(
-            {name: change(self.__dict__[name]) for name in ("train", "test") if name in self.__dict__}
-        )
+        for name in ("train", "test"):
+            if name in self.__dict__:  # a split that was read already is not read again
+                other.__dict__[name] = change(self.__dict__[name])
         return other
 
     @classmethod
@@ -156,7 +156,8 @@ class Source:
     def part(self, split: Split, rows: Array | slice) -> Split:
         """Return some examples. Features are converted and scaled only for these."""
         x = split.x[rows]
-        kind = np.float32 if split.y.dtype.kind == "i" else np.float64
+        has_class_labels = split.y.dtype.kind == "i"
+        kind = np.float32 if has_class_labels else np.float64
         x = x.astype(kind, copy=False) if self.scale == 1 else np.divide(x, self.scale, dtype=kind)
         return replace(split, x=x, y=split.y[rows], users=None, patients=patients_of(split.patients, rows))
 
@@ -191,8 +192,11 @@ def seed_everything(seed: int) -> None:
 def seed_torch(seed: int) -> None:
     """Seed the generators of PyTorch, if it is loaded."""
     if torch := sys.modules.get("torch"):
-        # manual_seed formats the call stack for each kind of accelerator, which takes as long as a small training.
-        (torch if _has_accelerator(torch) else torch.default_generator).manual_seed(int(seed))
+        if _has_accelerator(torch):
+            torch.manual_seed(int(seed))
+        else:
+            # torch.manual_seed formats the call stack for each kind of accelerator, as slowly as a small training.
+            torch.default_generator.manual_seed(int(seed))
 
 
 @cache

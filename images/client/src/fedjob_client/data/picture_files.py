@@ -33,10 +33,20 @@ SUFFIXES: Final = frozenset(
     | {".ppm", ".pgm", ".pbm", ".pnm"}
 )
 _WHITE: Final = {"I": 65535, "F": 1}
-"""By the first letter of a mode with more than 8 bits."""
+"""The value of white in Pillow's grey modes with more than 8 bits, by their first letter: integers and floats."""
 _ALWAYS_CONVERTED: Final = ("L", "RGB")
 """Modes whose conversion cannot fail, so that a check can leave it out."""
 _ORIENTATION_TAG: Final = 274
+_TRANSPOSITIONS: Final = {
+    2: "FLIP_LEFT_RIGHT",
+    3: "ROTATE_180",
+    4: "FLIP_TOP_BOTTOM",
+    5: "TRANSPOSE",
+    6: "ROTATE_270",
+    7: "TRANSVERSE",
+    8: "ROTATE_90",
+}
+"""For each EXIF orientation, the operation that makes an image upright. With 1, it is upright already."""
 _PHOTOMETRIC_TAG: Final = 262
 _WHITE_IS_ZERO: Final = 0
 
@@ -61,30 +71,31 @@ def read_picture(
             from the file's name, as in "is cut off".
     """
     with _opened(source, max_pixels) as picture:
-        return _plain(picture, window)
+        return _upright_rgb(picture, window)
 
 
 def check_picture(source: Path, max_pixels: int) -> int | None:
     """Raise what `read_picture` would. Of a picture with 16 bits, return the lightest result."""
     with _opened(source, max_pixels) as picture:
-        plain = _plain(picture, None)
-        return int(np.asarray(plain).max()) if picture.mode[0] == "I" else None
+        converted = _upright_rgb(picture, window=None)
+        has_16_bits = picture.mode.startswith("I")
+        return int(np.asarray(converted).max()) if has_16_bits else None
 
 
 def _measure_conversion(source: Path, max_pixels: int, window: Sequence[float] | None) -> Conversion:
     """Return what `read_picture` loses of a file, and raise what it would, at a lower cost."""
     with _opened(source, max_pixels) as picture:
-        has_deep_channels = _has_deep_channels(picture)
-        picture.draft(None, (1, 1))  # a JPEG is still read to its end
+        has_16_bit_channels = _has_16_bit_channels(picture)
+        picture.draft(None, (1, 1))  # decodes a JPEG at its smallest scale, which still finds damage up to its end
         picture.load()
         losses = []
         value_range = None
-        if picture.mode[0] in _WHITE:
+        if _is_grey_beyond_8_bits(picture):
             stored = _sample(picture)
             if _picture_losses.loses_levels(stored, _sample(_in_8_bits(picture, window))):
                 losses.append(Loss.GREY_LEVELS)
             value_range = _picture_losses.bulk_range(stored)
-        elif has_deep_channels:
+        elif has_16_bit_channels:
             levels = _picture_losses.level_count(_sample(picture))
             if window is not None or levels < _picture_losses.FEWEST_LEVELS:
                 losses.append(Loss.LOW_BITS)
@@ -92,7 +103,7 @@ def _measure_conversion(source: Path, max_pixels: int, window: Sequence[float] |
             if _vanishes_on_white(picture):
                 losses.append(Loss.TRANSPARENCY)
         elif picture.mode not in _ALWAYS_CONVERTED:
-            _plain(picture, window)
+            _upright_rgb(picture, window)  # only to raise if the conversion fails
         if _has_further_frames(picture):
             losses.append(Loss.FRAMES)
         return Conversion(losses=tuple(losses), value_range=value_range)
@@ -102,23 +113,28 @@ def _sample(picture: "Image") -> Array:
     return _picture_losses.sampled(np.asarray(picture))
 
 
-def _has_deep_channels(picture: "Image") -> bool:
+def _is_grey_beyond_8_bits(picture: "Image") -> bool:
+    return picture.mode[0] in _WHITE
+
+
+def _has_16_bit_channels(picture: "Image") -> bool:
     """Return whether a picture that is not yet decoded has 16 bits in each channel. Pillow keeps 8 of a colour."""
     decoders = str(getattr(picture, "tile", ""))
     return re.search(r";16[BLN]", decoders) is not None
 
 
 def _vanishes_on_white(picture: "Image") -> bool:
+    """Return whether a transparent image has content that disappears on a white background, such as white lines."""
     stored = picture.convert("RGBA")
-    is_opaque = not any(stored.getchannel("A").histogram()[:-1])
-    if is_opaque or stored.getcolors(1):
+    is_opaque = not any(stored.getchannel("A").histogram()[:-1])  # no alpha below 255
+    if is_opaque or stored.getcolors(maxcolors=1):  # None if there are several colours
         return False
-    return _plain(picture, None).getcolors(1) is not None
+    return _upright_rgb(picture, window=None).getcolors(maxcolors=1) is not None
 
 
 def _has_further_frames(picture: "Image") -> bool:
     """Return whether a second frame has the size of the first. Cameras and scanners add previews."""
-    if picture.format == "MPO":
+    if picture.format == "MPO":  # a camera's JPEG with further views of the same scene
         return False
     size = picture.size
     try:
@@ -177,25 +193,25 @@ def _open(source: Path | bytes, formats: tuple[str, ...]) -> "Image":
         return Image.open(io.BytesIO(repaired), formats=formats)
 
 
-def _plain(picture: "Image", window: Sequence[float] | None) -> "Image":
+def _upright_rgb(picture: "Image", window: Sequence[float] | None) -> "Image":
     from PIL import Image  # noqa: PLC0415
 
     picture.load()
-    turn = _turn(picture)
-    if picture.mode[0] in _WHITE:
+    transposition = _transposition(picture)
+    if _is_grey_beyond_8_bits(picture):
         picture = _in_8_bits(picture, window)
     if picture.has_transparency_data:
         picture = Image.alpha_composite(Image.new("RGBA", picture.size, "white"), picture.convert("RGBA"))
     plain = picture.convert("RGB")
-    plain.info = {}  # else a processor would turn it a second time
-    return plain if turn is None else plain.transpose(Image.Transpose[turn])
+    plain.info = {}  # with the orientation tag, a model's image processor would rotate it a second time
+    return plain if transposition is None else plain.transpose(Image.Transpose[transposition])
 
 
-def _turn(picture: "Image") -> str | None:
-    """Return the transposition that makes a picture upright. Pillow's own function fails on odd tags beside it."""
-    turns = ("FLIP_LEFT_RIGHT", "ROTATE_180", "FLIP_TOP_BOTTOM", "TRANSPOSE", "ROTATE_270", "TRANSVERSE", "ROTATE_90")
+def _transposition(picture: "Image") -> str | None:
+    """Return the transposition that makes a picture upright. Pillow's own function fails if other tags are odd."""
     try:
-        return dict(enumerate(turns, 2)).get(picture.getexif().get(_ORIENTATION_TAG, 1))
+        orientation = picture.getexif().get(_ORIENTATION_TAG, 1)
+        return _TRANSPOSITIONS.get(orientation)
     except Exception:  # noqa: BLE001 - damaged metadata raise many kinds, and must not cost the pixels
         return None
 

@@ -24,8 +24,9 @@ def main() -> None:
     arguments = parser.parse_args()
     if not IS_UNIX:
         sys.exit(FLOWER_NEEDS_FORK)
+    # Keep the real standard output (1) for the JSON, and send the app's prints to standard error (2).
     output = os.dup(1)
-    os.dup2(2, 1)  # the app may print
+    os.dup2(2, 1)
     folder = Path.cwd()
     sys.path.insert(0, str(folder))
     try:

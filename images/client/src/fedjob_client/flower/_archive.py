@@ -1,6 +1,9 @@
 """Store Flower's records in a zip file: JSON, and each distinct array once.
 
 Flower's own format, protobuf, ends at 2 GB, and would repeat the model in the message to every client.
+
+The adapter for Flower apps uses these files for messages, replies and state. Each *entry* is one JSON file in the zip.
+A value that JSON lacks is tagged with its type, as in ``{"bytes": "0.bin"}``, which names a further file, a *blob*.
 """
 
 import json
@@ -22,7 +25,7 @@ CONTAINERS: Final[Mapping[str, Any]] = {
 
 
 def save(file: Path, entries: Mapping[str, Any]) -> None:
-    """Write records, and plain values that contain them, durably and at once.
+    """Write records, and plain values that contain them, durably and atomically.
 
     Raises:
         DataError: The file cannot be written.
@@ -45,13 +48,16 @@ def save(file: Path, entries: Mapping[str, Any]) -> None:
 def load(file: Path, name: str) -> Any:
     """Read one entry; raise `DataError` if that fails."""
     with _opened(file) as archive:
-        blob = cache(archive.read)
+        read_blob = cache(archive.read)  # so equal arrays share their memory
 
         def decoded(tagged: dict[str, Any]) -> Any:
             ((kind, value),) = tagged.items()
             if kind == "Array":
-                return Array(value[0], tuple(value[1]), *value[2:])
-            return blob(value) if kind == "bytes" else CONTAINERS[kind](dict(value))
+                dtype, shape, stype, data = value
+                return Array(dtype, tuple(shape), stype, data)
+            if kind == "bytes":
+                return read_blob(value)
+            return CONTAINERS[kind](dict(value))
 
         return json.loads(archive.read(f"{name}.json"), object_hook=decoded)
 
@@ -72,6 +78,7 @@ def _opened(file: Path) -> Iterator[ZipFile]:
 
 
 def _encoded(value: Any, blobs: dict[bytes, str]) -> Any:
+    """Return a value as JSON data, and add its bytes to ``blobs``, which maps contents to file names."""
     if isinstance(value, bytes):
         return {"bytes": blobs.setdefault(value, f"{len(blobs)}.bin")}
     if isinstance(value, Array):

@@ -17,7 +17,10 @@ from fedjob_client.trainer import Array, Params
 
 
 def order_of(names: Iterable[str]) -> list[int]:
-    """Return the position of each name among the sorted ones; nothing if the names are numbers."""
+    """Return the position of each name among the sorted ones, such as ``[1, 0]`` for ``weight, bias``.
+
+    Names that are all numbers tell their order themselves, and give an empty list.
+    """
     stored = [_stored_name(name) for name in names]
     positions = {name: position for position, name in enumerate(sorted(stored))}
     return [] if all(name.isdigit() for name in stored) else [positions[name] for name in stored]
@@ -42,7 +45,7 @@ def arrays_in(content: RecordDict) -> ArrayRecord:
 
 
 def describe_arrays(content: RecordDict) -> None:
-    """Add the types and shapes, which the reply of a legacy client leaves empty."""
+    """Add the types and shapes, which a client of Flower's older API leaves empty in its reply."""
     for item in arrays_in(content).values():
         if item.data and not item.dtype:
             array = item.numpy()
@@ -62,12 +65,12 @@ def model_of(record: Mapping[str, Any]) -> Params:
 
 def shared(array: Array) -> Array:
     """Convert an array to a type of the job's model. Integers become float64, so that their mean is exact."""
-    if array.dtype.kind not in "biufc":
+    if array.dtype.kind not in "biufc":  # booleans, signed and unsigned integers, floats, complex numbers
         raise TrainerError(f"an array of type {array.dtype} cannot be averaged; send it in a ConfigRecord")
     if array.dtype.kind == "c":
         array = np.stack([array.real, array.imag], axis=-1)
-    is_small = array.dtype.kind == "f" and array.dtype.itemsize <= np.dtype(np.float32).itemsize
-    return array.astype(np.float32 if is_small else np.float64, copy=False)
+    fits_float32 = array.dtype.kind == "f" and array.dtype.itemsize <= np.dtype(np.float32).itemsize
+    return array.astype(np.float32 if fits_float32 else np.float64, copy=False)
 
 
 def places(record: Mapping[str, Any], model: Params) -> dict[str, str]:
@@ -76,10 +79,11 @@ def places(record: Mapping[str, Any], model: Params) -> dict[str, str]:
     Raises:
         TrainerError: The model has no place for one.
     """
-    shapes = {name: (*item.shape, *([2] if "complex" in item.dtype else [])) for name, item in record.items()}
+    shapes = {name: _stored_shape(array) for name, array in record.items()}
     model_names = {name: _stored_name(name) for name in record}
     if all(place in model and model[place].shape == shapes[name] for name, place in model_names.items()):
         return model_names
+    # The names do not match, so each array takes the model's next one of the same shape.
     remaining = iter(model)
     for name, shape in shapes.items():
         place = next((place for place in remaining if model[place].shape == shape), None)
@@ -113,21 +117,27 @@ def infinities(model: Params) -> Params:
 
 
 def masked(model: Params, infinite: Params) -> Params:
-    """Replace the infinite values that the initial model has, too, by zeros."""
-    kept = {name: np.isinf(first) & (model[name] == first) for name, first in infinite.items()}
-    return model | {name: np.where(where, 0, model[name]) for name, where in kept.items()}
+    """Replace by zeros the infinite values that the initial model has, too; ``infinite`` are its `infinities`."""
+    masks = {name: np.isinf(initial) & (model[name] == initial) for name, initial in infinite.items()}
+    return model | {name: np.where(mask, 0, model[name]) for name, mask in masks.items()}
 
 
 def unmasked(model: Params, infinite: Params) -> Params:
     """Undo `masked`."""
-    kept = {name: np.isinf(first) & (model[name] == 0) for name, first in infinite.items()}
-    return model | {name: np.where(where, infinite[name], model[name]) for name, where in kept.items()}
+    masks = {name: np.isinf(initial) & (model[name] == 0) for name, initial in infinite.items()}
+    return model | {name: np.where(mask, infinite[name], model[name]) for name, mask in masks.items()}
 
 
 def _typed(array: Array, dtype: np.dtype[Any]) -> Array:
     if dtype.kind == "c":
         array = array[..., 0] + 1j * array[..., 1]
-    return np.asarray(np.rint(array) if dtype.kind in "biu" else array, dtype)
+    is_integral = dtype.kind in "biu"
+    return np.asarray(np.rint(array) if is_integral else array, dtype)
+
+
+def _stored_shape(array: Any) -> tuple[int, ...]:
+    """Return the shape of a Flower array in the job's model, where a complex number is a last axis of two floats."""
+    return (*array.shape, 2) if "complex" in array.dtype else tuple(array.shape)
 
 
 def _stored_name(name: str) -> str:

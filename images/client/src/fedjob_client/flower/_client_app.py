@@ -3,6 +3,9 @@
 Each training or evaluation becomes a Flower message, and the app's reply becomes an update or metrics. There are two
 modes. Under ``fedjob run DIR`` the `ServerApp` is running, the parameters have a ``stage``, and messages and replies
 are exchanged through files. With a manifest, this trainer builds the messages from the recorded settings.
+
+A *stage* is one start of a strategy, numbered from 1. Client ``i`` is Flower's node ``i + 1``. Round 0 stands for the
+request of the initial model. Infinite values of the initial model are *masked* as zeros in the job's model.
 """
 
 import os
@@ -58,13 +61,15 @@ class App:
         self.__run_config: dict[str, Any] = self.__parameters.get("config", {})
         self.__stage: int = self.__parameters.get("stage", 0)
         self.__files: StageFiles | None = None
+        """The files that are shared with a running `ServerApp`; ``None`` with a manifest."""
         self._fedjob_states = States(context.state_folder)
-        if self.__stage:
+        has_running_server = bool(self.__stage)
+        if has_running_server:
             if not (folder := os.environ.get(FOLDER_VARIABLE)):
                 raise TrainerError(f"spec.model.parameters has a stage, {NEEDS_SERVER}")
             self.__files = StageFiles(Path(folder), self.__stage)
             self._fedjob_states = States(Path(folder) / f"client-{context.index}")  # it lasts through all stages
-        protect_noise()
+        protect_noise()  # so that noise for differential privacy does not follow from the job's seed
         self.__client = load_app(self.__parameters["clientapp"])
         if torch := sys.modules.get("torch"):
             torch.set_num_threads(context.threads)
@@ -98,7 +103,8 @@ class App:
         else:
             arrays = self.__start(seed).arrays
         if not arrays:
-            arrays = arrays_in(self.__ask("get_parameters", self.__message("get_parameters", {}, {}, 0), 0))
+            request = self.__message("get_parameters", params={}, config={}, number=0)
+            arrays = arrays_in(self.__ask("get_parameters", request, number=0))
             if self.__files:
                 save(self.__files.initial, {"arrays": arrays})
         if not arrays:
@@ -121,18 +127,20 @@ class App:
             raise TrainerError("the ClientApp's reply to train has no arrays")
         if len(arrays) < len(params) and not self.__files:
             raise TrainerError(f"the ClientApp returns {len(arrays)} of {len(params)} arrays, {NEEDS_SERVER}")
-        trained = params | {place: shared(arrays[name].numpy()) for name, place in places(arrays, params).items()}
+        model_names = places(arrays, params)
+        trained = params | {model_name: shared(arrays[name].numpy()) for name, model_name in model_names.items()}
         return Update(params=masked(trained, self.__infinite), num_examples=self.__weight(weight), metrics=metrics)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Send a message of type ``evaluate`` to the `ClientApp`. An evaluator calls the server's ``evaluate_fn``."""
-        seed_training(int(np.random.SeedSequence((self.__seed, self.__index, config.round)).generate_state(1)[0]))
+        (seed,) = np.random.SeedSequence((self.__seed, self.__index, config.round)).generate_state(1)
+        seed_training(int(seed))
         params = self.__ordered(params)
         if self.__evaluate_fn is not None:
             return numbers(self.__evaluate_fn(config.round, record_of(params)) or {})
-        first = self.__parameters.get("evaluate", {})
+        first_settings = self.__parameters.get("evaluate", {})
         changes = self.__parameters.get("evaluateChanges", {})
-        message = self.__message("evaluate", params, settings_in(config.round, first, changes), config.round)
+        message = self.__message("evaluate", params, settings_in(config.round, first_settings, changes), config.round)
         weight, metrics = measured(self.__ask("evaluate", message, config.round), self.__weight_key)
         self.num_test_examples = None if weight is None else whole_weight(weight, self.__weight_key)
         return metrics
@@ -145,6 +153,7 @@ class App:
         return in_order(params, self.__parameters.get("order", ()))
 
     def __weight(self, weight: float | None) -> int:
+        """Return the weight of a reply as the integer that the aggregator needs."""
         key = self.__weight_key
         if self.__parameters.get("unweighted"):  # the aggregator would leave out a client without examples
             return max(int(weight or 0), 1)
@@ -158,6 +167,7 @@ class App:
         return int(weight)
 
     def __start(self, seed: int) -> Start:
+        """Run the `ServerApp` until it starts its strategy, and return the arguments of that call."""
         load_app(self.__parameters["serverapp"])  # its imports may need the seed
         seed_everything(seed)
         return start(self.__parameters["serverapp"], self.__run_config, max(self.__clients, SUPERNODES))
@@ -167,12 +177,13 @@ class App:
 
         Mods such as `LocalDpMod` need one record of each kind, with the arrays in the app's order.
         """
-        identify()
+        identify()  # Flower needs an identity of this process to create messages
         if self.__files and number:
             content, action, group = load(self.__files.messages(number, kind), str(self.__index))
             return Message(content, dst_node_id=self.__index + 1, message_type=action, group_id=group)
         keys = self.__parameters.get("records", ("arrays", "config"))
-        if getattr(self.__client, "_call", None):  # set if it has a client_fn
+        has_client_fn = bool(getattr(self.__client, "_call", None))
+        if has_client_fn:
             keys = [OLDER_PREFIXES[kind] + name for name in ("parameters", "config")]
         records = record_of(params), ConfigRecord({**config, **dict.fromkeys(ROUND_NAMES, number)})
         content = RecordDict(dict(zip(keys, records, strict=True)))
@@ -181,16 +192,23 @@ class App:
     def __ask(self, kind: str, message: Message, number: int) -> RecordDict:
         """Return the `ClientApp`'s reply, and leave it for a running `ServerApp`."""
         step = (self.__stage, number, int(kind == "evaluate"))
-        context = Context(0, self.__index + 1, self.__node, self._fedjob_states.before(step), self.__run_config)
+        context = Context(
+            run_id=0,
+            node_id=self.__index + 1,
+            node_config=self.__node,
+            state=self._fedjob_states.before(step),
+            run_config=self.__run_config,
+        )
         reply = self.__client(message, context)
         self._fedjob_states.keep(step, context.state)
         if reply.has_error():
             raise TrainerError(f"the ClientApp answered {kind} with an error: {reply.error.reason}")
-        if number and (problem := failed_status(reply.content)) is not None:
+        is_in_round = number != 0
+        if is_in_round and (problem := failed_status(reply.content)) is not None:
             raise TrainerError(f"the ClientApp answered {kind} with an error: {problem}")
         describe_arrays(reply.content)
-        if self.__files and number:
-            is_whole = kind != "train" or self.__parameters.get("readsUpdates")
-            content = reply.content if is_whole else without_values(reply.content)
+        if self.__files and is_in_round:
+            server_reads_arrays = kind != "train" or self.__parameters.get("readsUpdates")
+            content = reply.content if server_reads_arrays else without_values(reply.content)
             save(self.__files.reply(number, kind, self.__index), {"content": content})
         return reply.content

@@ -2,7 +2,7 @@
 
 They are separate processes under ``fedjob run DIR``, and exchange Flower's messages through these files. Each start of
 a strategy is a *stage* with a folder of its own. Its *journal* keeps finished rounds, so that a run can resume. This
-module only names the paths.
+module only names the paths; ``number`` is a round, and ``kind`` is ``train`` or ``evaluate``.
 """
 
 from pathlib import Path
@@ -20,6 +20,7 @@ class StageFiles:
         self.journal = self.path / "journal"
         """Everything that is needed only until there is a `result`."""
         self.initial = self.journal / "initial.zip"
+        """The model with which the stage starts."""
         self.result = self.path / "result.zip"
 
     def mailbox(self, number: int) -> Path:

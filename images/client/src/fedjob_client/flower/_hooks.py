@@ -4,6 +4,9 @@ Under ``fedjob run DIR`` the app's strategy still runs, but the job aggregates a
 the strategy's result by the committed model. If the app has its *own* strategy, they first compare the two, and refuse
 the app if they differ by more than rounding. *Legacy* means Flower's older API.
 
+A *stage* is one start of a strategy. After a resume, finished rounds are *replayed* from stored replies, which lack the
+updates. A stored reply is a string if its client has failed. A *layout* is the names, types and shapes of some arrays.
+
 The wrappers are on the classes, so that an app can still copy or pickle its strategy.
 """
 
@@ -51,7 +54,7 @@ class Hooks:
         self._rounds = rounds
         self._seed = seed
         self._substitute = substitute
-        self._is_own = is_own
+        self._is_custom = is_own
         self._is_legacy = not isinstance(strategy, Strategy)
         self._is_in_flower = False
         self.on_initial: Callable[[Metrics], None] = lambda _: None
@@ -62,7 +65,11 @@ class Hooks:
         """Wrap the methods while the block runs."""
         train = "fit" if self._is_legacy else "train"
         aggregate = f"aggregate_{train}"
-        hooks = {f"configure_{train}": self._configure, aggregate: self._aggregate, "aggregate_evaluate": self._combine}
+        hooks = {
+            f"configure_{train}": self._configure,
+            aggregate: self._aggregate,
+            "aggregate_evaluate": self._aggregate_evaluate,
+        }
         if self._is_legacy:
             hooks["evaluate"] = self.evaluate
         with ExitStack() as patches:
@@ -80,30 +87,34 @@ class Hooks:
         """Evaluate on the server."""
         result = method(*args, **named)
         metrics = self._numbers(result)
-        if not self._rounds.number:
+        is_before_round_1 = not self._rounds.number
+        if is_before_round_1:
             self.on_initial(metrics)
+        # A legacy server calls evaluate even if the app has no function for it; that is no evaluation.
         elif result or not self._is_legacy or getattr(self._strategy, "evaluate_fn", None):
             self._rounds.metrics["server"] = metrics
         return result
 
     def _configure(self, method: Callable[..., Any], *args: Any, **named: Any) -> list[Any]:
+        """Let the strategy create the messages of the next round, which ends the previous one."""
         self._rounds.close()
         with sampled_like_jobs(self._seed, self._rounds.number + 1):
             messages = list(method(*args, **named) or ())
-        if not messages:
+        if not messages:  # the job still has a round, which keeps the model
             self._rounds.train({})
         return messages
 
-    def _combine(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
+    def _aggregate_evaluate(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
         result = method(*args, **named)
         # Without a function, a legacy strategy drops all metrics but the loss.
-        means = self._means() if self._is_legacy and not result[1] else {}
+        has_only_loss = self._is_legacy and not result[1]  # its result is (loss, metrics)
+        means = self._means() if has_only_loss else {}
         self._rounds.metrics["clients"] = means | self._numbers(result)
         return result
 
     def _aggregate_in_flower(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
         """Give a subclass or wrapper the committed model, so that its checkpoints have the same bits."""
-        if self._is_in_flower or not self._is_own:
+        if self._is_in_flower or not self._is_custom:
             return method(*args, **named)
         self._is_in_flower = True
         try:
@@ -112,29 +123,34 @@ class Hooks:
             self._is_in_flower = False
         # A replay has no updates, so the momentum of Flower's optimizers is wrong from there on.
         is_lost = self._rounds.is_resumed and self._rounds.strategy in WITH_STATE
-        has_state = any(kind.__name__ in WITH_STATE for kind in type(args[0]).__mro__)
-        if arrays and ((is_lost and has_state) or self._difference(arrays) is None):
+        strategy = args[0]
+        has_state = any(kind.__name__ in WITH_STATE for kind in type(strategy).__mro__)
+        cannot_compare = is_lost and has_state
+        if arrays and (cannot_compare or self._difference(arrays) is None):
             arrays = self._committed(self._record(arrays))
         return arrays, metrics
 
     def _aggregate(self, method: Callable[..., Any], *args: Any, **named: Any) -> Any:
+        """Return the committed model and the training's metrics, in place of the strategy's aggregation."""
         rounds = self._rounds
         function = train_metric_function(self._strategy)
         contents = [reply for reply in rounds.record.get("train", {}).values() if not isinstance(reply, str)]
         if not contents:
             return method(*args, **named)
         if self._substitute:
+            # The arguments are the strategy, the round and the replies, which the legacy API calls results.
             replies = args[2] if len(args) > 2 else named.get("replies", named.get("results"))
             layout = _as_means(arrays_in(contents[0]))
             metrics = self._train_metrics(function, replies)
         else:
             arrays, metrics = method(*args, **named)
-            if not arrays and not self._is_own:
+            if not arrays and not self._is_custom:
                 raise Refused(
                     f"round {rounds.number}: the strategy discards the round, since only {len(contents)} clients "
                     "replied, but the job has committed it; correct the clients, or lower min_completion_rate_fit"
                 )
-            is_trusted = arrays and (rounds.is_replay or not self._is_own)
+            needs_comparison = self._is_custom and not rounds.is_replay
+            is_trusted = arrays and not needs_comparison
             if not is_trusted and (difference := self._difference(arrays)):
                 raise Refused(
                     f"round {rounds.number}: strategy {type(self._strategy).__name__} does not aggregate like "
@@ -151,8 +167,10 @@ class Hooks:
 
     def _train_metrics(self, function: Any, replies: Any) -> Any:
         if self._is_legacy:
-            return function([(each.num_examples, each.metrics) for _, each in replies]) if function else {}
-        return function and function([each.content for each in replies if each.has_content()], self._rounds.weight_key)
+            return function([(reply.num_examples, reply.metrics) for _, reply in replies]) if function else {}
+        if not function:
+            return None
+        return function([reply.content for reply in replies if reply.has_content()], self._rounds.weight_key)
 
     def _difference(self, arrays: Any) -> str | None:
         """Return how the strategy's model differs from the committed one, if it does."""
@@ -166,9 +184,9 @@ class Hooks:
             return "it returned other arrays"
         for name, place in model_names.items():
             if self._is_legacy and np.dtype(record[name].dtype).kind in "biu":
-                continue  # its mean in place rounds the weights to integers, too
+                continue  # for integer arrays, Flower's legacy mean also rounds the clients' weights to integers
             base = rounds.base[place] if rounds.strategy in WITH_STATE else None
-            if gap := _gap(record[name].numpy(), rounds.model[place], base):
+            if gap := _unexplained_difference(record[name].numpy(), rounds.model[place], base):
                 return f"its array {name!r} differs by {gap:.3g}"
         return None
 
@@ -185,14 +203,16 @@ class Hooks:
         return numbers(result) if isinstance(result, Mapping) else {}
 
     def _means(self) -> Metrics:
+        """Return the weighted mean of each metric of the evaluation, over the clients that report it."""
         replies = self._rounds.record.get("evaluate", {}).values()
         measurements = [measured(reply, self._rounds.weight_key) for reply in replies if not isinstance(reply, str)]
         weighted = [(weight, metrics) for weight, metrics in measurements if weight]
-        return {
-            name: sum(weight * each[name] for weight, each in weighted if name in each)
-            / sum(weight for weight, each in weighted if name in each)
-            for name in {name for _, metrics in weighted for name in metrics}
-        }
+        means = {}
+        for name in {name for _, metrics in weighted for name in metrics}:
+            reported = [(weight, metrics[name]) for weight, metrics in weighted if name in metrics]
+            total_weight = sum(weight for weight, _ in reported)
+            means[name] = sum(weight * value for weight, value in reported) / total_weight
+        return means
 
 
 def _as_means(layout: ArrayRecord) -> ArrayRecord:
@@ -203,8 +223,11 @@ def _as_means(layout: ArrayRecord) -> ArrayRecord:
     return means
 
 
-def _gap(theirs: Array, ours: Array, base: Array | None) -> float:
-    """Return the largest difference, or 0 if rounding explains it. ``base`` is given under a server optimizer."""
+def _unexplained_difference(theirs: Array, ours: Array, base: Array | None) -> float:
+    """Return the largest difference between the app's array and the job's, or 0 if rounding explains it.
+
+    Under a server optimizer, ``base`` is the array before the round.
+    """
     finite = np.isfinite(ours)
     values = ours[finite]
     gaps = np.abs(shared(theirs)[finite] - values)
@@ -215,9 +238,11 @@ def _gap(theirs: Array, ours: Array, base: Array | None) -> float:
         allowed = ABSOLUTE_ERROR + relative * float(np.abs(values).max(initial=0))
     if base is None:
         return 0.0 if (gaps <= allowed).all() else float(gaps.max())
-    # Adaptive optimizers magnify the rounding of values that hardly move, so the majority of the others decides.
+    # Adaptive optimizers magnify the rounding of values that hardly move, so those are ignored.
+    # At least half of the others have to agree, within 1 % of their step.
     steps = np.abs(values - base[finite])
-    agree = (gaps <= allowed + steps / 100)[steps > allowed]
+    has_moved = steps > allowed
+    agree = (gaps <= allowed + steps / 100)[has_moved]
     return 0.0 if 2 * agree.sum() >= agree.size else float(gaps.max())
 
 
@@ -228,10 +253,13 @@ def _assigned(strategy: Any, name: str, hook: Callable[..., Any]) -> Any:
 
 
 def _wrapped(kind: type[Any], name: str, hook: Callable[..., Any], only: Any = None) -> Any:
+    """Return a patch that passes the calls of a class's method through a hook: for all objects, or ``only`` one."""
     method = getattr(kind, name)
 
     @wraps(method)
     def wrapper(owner: Any, *args: Any, **named: Any) -> Any:
-        return hook(method, owner, *args, **named) if only is None or owner is only else method(owner, *args, **named)
+        if only is None or owner is only:
+            return hook(method, owner, *args, **named)
+        return method(owner, *args, **named)
 
     return patch.object(kind, name, wrapper)

@@ -17,11 +17,14 @@ from flwr.server.compat.grid_client_proxy import GridClientProxy
 from fedjob_client.flower._nodes import Nodes
 
 SERVERS: Final = sys.modules[Server.__module__]
+"""The module of Flower's `Server`, whose functions are replaced."""
 CONVERSIONS: Final = sys.modules[GridClientProxy.__module__].compat
 """Flower's conversions between instructions and messages. Their module differs between its versions."""
 
 
 class _Proxy(GridClientProxy):  # type: ignore[misc]
+    """Represents a client to the server, and refuses calls that bypass the replaced functions."""
+
     def fit(self, *_arguments: Any, **_named: Any) -> None:
         self.grid.refuse(
             "the app's Server sends its own messages to single clients; use Flower's fit_clients and "
@@ -34,7 +37,7 @@ class _Proxy(GridClientProxy):  # type: ignore[misc]
 def register(manager: Any, nodes: Nodes) -> None:
     """Add all nodes to a client manager."""
     for index in range(nodes.count):
-        manager.register(_Proxy(index + 1, nodes, 0))
+        manager.register(_Proxy(node_id=index + 1, grid=nodes, run_id=0))
 
 
 def messages_of(kind: str, instructions: Sequence[tuple[Any, Any]], number: int) -> list[Message]:
@@ -55,11 +58,15 @@ def send_in_batches() -> None:
 def _send(
     kind: str, original: Any, client_instructions: Sequence[Any], max_workers: Any, timeout: Any, group_id: int
 ) -> Any:
-    if not client_instructions or not isinstance(client_instructions[0][0], _Proxy):
+    """Send ``(proxy, instruction)`` pairs together, and return results and failures as Flower's function does."""
+    first_proxy = client_instructions[0][0] if client_instructions else None
+    if not isinstance(first_proxy, _Proxy):  # not the job's clients, as in a trial with synthetic ones
         return original(client_instructions, max_workers, timeout, group_id)
     proxies = {proxy.node_id: proxy for proxy, _ in client_instructions}
-    replies = client_instructions[0][0].grid.send_and_receive(messages_of(kind, client_instructions, group_id))
+    replies = first_proxy.grid.send_and_receive(messages_of(kind, client_instructions, group_id))
     fit_result = partial(CONVERSIONS.recorddict_to_fitres, keep_input=True)
     convert = fit_result if kind == "train" else CONVERSIONS.recorddict_to_evaluateres
-    results = [(proxies[each.metadata.src_node_id], convert(each.content)) for each in replies if each.has_content()]
-    return results, [ValueError(each.error.reason) for each in replies if each.has_error()]
+    successes = [reply for reply in replies if reply.has_content()]
+    results = [(proxies[reply.metadata.src_node_id], convert(reply.content)) for reply in successes]
+    failures = [ValueError(reply.error.reason) for reply in replies if reply.has_error()]
+    return results, failures

@@ -3,6 +3,7 @@
 This is the work of ``fedjob init --flower``. The app runs until it starts its strategy. That strategy is translated to
 one of fedjob's, and asked for the messages of each round, which give the clients' settings. *Limits* are the features
 that a manifest cannot express; they refuse the app, unless the user chooses to do without them.
+*Legacy* means Flower's older API, in which the app has a `Server`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -23,7 +24,7 @@ from fedjob_client.flower._strategies import translate
 from fedjob_client.flower._takeover import SUPERNODES, Start, load_app, start
 
 MAX_ROUNDS: Final = 1000
-"""Rounds whose settings are read."""
+"""The settings of at most so many rounds are read."""
 
 
 def job_of(
@@ -43,7 +44,8 @@ def job_of(
     project = read_project(folder, run_config)
     clients = clients or project.supernodes or SUPERNODES
     limits: list[str] = []
-    started = start(project.apps["serverapp"], project.config, clients, lambda: limits.extend(later_stages()))
+    # Whether the app would start further strategies is read from its call stack at the first start.
+    started = start(project.apps["serverapp"], project.config, clients, look=lambda: limits.extend(later_stages()))
     translation = translate(started, clients, substitute=substitute, initial=lambda: _from_client(project, clients))
     limits += metric_limits(started.strategy)
     settings: dict[str, list[dict[str, Any]]] = {"train": [], "evaluate": []}
@@ -52,9 +54,11 @@ def job_of(
         limits += message_limits(started, number, kind, messages, clients)
         settings[kind].append(settings_of(messages[0]) if messages else {})
         counts[kind].append(len(messages))
-    if not any(counts["train"][:1]):
+    first_round_clients = counts["train"][0] if counts["train"] else 0
+    if not first_round_clients:
         raise TrainerError("the strategy trains no client in round 1, so the app has no manifest; use fedjob run DIR")
-    limits = list(dict.fromkeys([*limits, *schedule_limits(settings["train"], counts["train"], started.rounds)]))
+    limits += schedule_limits(settings["train"], counts["train"], started.rounds)
+    limits = list(dict.fromkeys(limits))
     if values := list(value_limits(started, [*settings["train"], *settings["evaluate"]])):
         raise TrainerError(f"a manifest cannot have {'; '.join(values)}; run the folder of the app with fedjob run")
     if limits and not substitute:
@@ -71,14 +75,16 @@ def job_of(
         translation,
         clients,
         changes=changes_of(settings["train"]),
-        evaluate=next((each for each in settings["evaluate"] if each), None),
+        evaluate=next((round_settings for round_settings in settings["evaluate"] if round_settings), None),
         evaluateChanges=changes_of(settings["evaluate"]),
         records=None if records == ["arrays", "config"] else records,
     )
     if settings["train"][0]:
         spec["training"] = {"parameters": settings["train"][0]}
-    if (trained := counts["train"][0]) < clients:  # a percentage also fits other numbers of clients
-        spec["roundPolicy"] = {"clientsPerRound": f"{100 * trained // clients}%" if clients <= 100 else trained}
+    if first_round_clients < clients:
+        # A percentage also fits other numbers of clients, but is too coarse for more than 100.
+        percentage = f"{100 * first_round_clients // clients}%"
+        spec["roundPolicy"] = {"clientsPerRound": percentage if clients <= 100 else first_round_clients}
     evaluates = any(counts["evaluate"])
     modes = []
     if started.evaluate_fn:
@@ -87,21 +93,24 @@ def job_of(
         modes.append("Clients")
     spec["evaluation"] = {"modes": modes}
     notes = [*translation.warnings, *(f"the job runs without {limit}" for limit in limits)]
-    if (
-        started.server
-        and not started.evaluate_fn
-        and not type(started.strategy).evaluate.__module__.startswith("flwr.")
-    ):
+    is_legacy = bool(started.server)
+    if is_legacy and not started.evaluate_fn and _overrides_evaluate(started.strategy):
         notes.append(f"{type(started.strategy).__name__}.evaluate does not run, since the strategy has no evaluate_fn")
     if evaluates and min(counts["evaluate"]) < clients:
         notes.append(f"all {clients} clients evaluate each round, not only those that the strategy samples")
     return {"name": project.name, "spec": spec, "notes": notes}
 
 
+def _overrides_evaluate(strategy: Any) -> bool:
+    return not type(strategy).evaluate.__module__.startswith("flwr.")
+
+
 def _from_client(project: Project, clients: int) -> ArrayRecord:
     """Return the initial model of a legacy app whose strategy has none."""
-    message = Message(RecordDict({"getparametersins.config": ConfigRecord()}), 1, "get_parameters")
-    context = Context(0, 1, {"partition-id": 0, "num-partitions": clients}, RecordDict(), dict(project.config))
+    content = RecordDict({"getparametersins.config": ConfigRecord()})
+    message = Message(content, dst_node_id=1, message_type="get_parameters")
+    node_config = {"partition-id": 0, "num-partitions": clients}
+    context = Context(run_id=0, node_id=1, node_config=node_config, state=RecordDict(), run_config=dict(project.config))
     return arrays_in(load_app(project.apps["clientapp"])(message, context).content)
 
 
@@ -113,11 +122,11 @@ def _sent(started: Start, nodes: Nodes) -> Iterator[tuple[int, str, list[Message
         "evaluate": ConfigRecord(dict(started.evaluate_config)),
     }
     parameters = ndarrays_to_parameters(started.arrays.to_numpy_ndarrays() if started.server and started.arrays else [])
-    nodes.deliver = nodes.own_messages
+    nodes.deliver = nodes.own_messages  # refuses a strategy that sends messages while it configures a round
     for number in range(1, min(started.rounds, MAX_ROUNDS) + 1):
         for kind, config in configs.items():
             try:
-                with without_waiting(nodes), sampled_like_jobs(0, number):
+                with without_waiting(nodes), sampled_like_jobs(seed=0, number=number):
                     if started.server:
                         configure = strategy.configure_fit if kind == "train" else strategy.configure_evaluate
                         instructions = configure(number, parameters, started.server.client_manager())

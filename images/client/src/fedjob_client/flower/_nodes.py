@@ -22,7 +22,8 @@ from flwr.serverapp.strategy import strategy_utils
 
 WAIT_SECONDS: Final = 20.0
 WAIT_CALLS: Final = 5
-"""An app that asks for the nodes in one line this often and for `WAIT_SECONDS`, and sends nothing, waits for more."""
+"""An app is taken to wait for more nodes if one of its lines asks for them this often, over more than `WAIT_SECONDS`,
+without sending a message in between."""
 STRATEGIES_ONLY: Final = "fedjob runs apps that leave their messages to a strategy's start; run this one with flwr run"
 
 
@@ -41,14 +42,17 @@ class Nodes:
         self.refusal: Refused | None = None
         """Kept because a thread of the app may swallow it."""
         self._asked: dict[tuple[str, int], list[float]] = {}
+        """The times at which the app has asked for the nodes, by its file and line."""
 
     def get_node_ids(self) -> list[int]:
         """Return all nodes."""
         caller = sys._getframe(1)  # noqa: SLF001 - documented, and inspect.stack reads all sources
         times = self._asked.setdefault((caller.f_code.co_filename, caller.f_lineno), [])
         times.append(time.monotonic())
-        if self.deliver is None and len(times) >= WAIT_CALLS and times[-1] - times[0] > WAIT_SECONDS:
-            self.too_few(None)
+        is_outside_strategy = self.deliver is None
+        is_polling = len(times) >= WAIT_CALLS and times[-1] - times[0] > WAIT_SECONDS
+        if is_outside_strategy and is_polling:
+            self.too_few(needed=None)
         return list(range(1, self.count + 1))
 
     def get_nodes(self) -> list[SimpleNamespace]:
@@ -72,7 +76,7 @@ class Nodes:
         return self.deliver(list(messages))
 
     def push_messages(self, messages: Iterable[Message]) -> NoReturn:
-        """Refuse."""
+        """Refuse the app, since Flower's strategies do not send messages in this way."""
         self.own_messages(messages, "push_messages")
 
     def own_messages(self, messages: Iterable[Message], method: str = "send_and_receive") -> NoReturn:
@@ -108,7 +112,8 @@ def without_waiting(nodes: Nodes) -> Iterator[None]:
     """Refuse where Flower waits for more nodes, since none will come."""
 
     def sleep(_seconds: float) -> None:
-        nodes.too_few(inspect.stack(0)[1].frame.f_locals.get("min_available_nodes"))
+        waiting_function = inspect.stack(0)[1].frame
+        nodes.too_few(waiting_function.f_locals.get("min_available_nodes"))
 
     def wait_for(_manager: Any, num_clients: int, timeout: float | None = None) -> bool:
         if num_clients > nodes.count and timeout is None:
@@ -120,8 +125,14 @@ def without_waiting(nodes: Nodes) -> Iterator[None]:
 
 
 def selected(nodes: Iterable[Any], count: int, seed: int, number: int) -> list[Any]:
-    """Return the nodes that the operator selects for a round."""
-    return sorted(nodes, key=lambda node: sha256(f"select/{seed}/{number}/0/{int(node) - 1}".encode()).digest())[:count]
+    """Return the nodes that the operator selects for the round ``number``: the first in the order of a hash."""
+
+    def rank(node: Any) -> bytes:
+        client = int(node) - 1
+        resample = 0
+        return sha256(f"select/{seed}/{number}/{resample}/{client}".encode()).digest()
+
+    return sorted(nodes, key=rank)[:count]
 
 
 @contextmanager
@@ -129,7 +140,7 @@ def sampled_like_jobs(seed: int, number: int) -> Iterator[None]:
     """Make Flower's first sample the one that the operator draws, so that an app and its manifest give one model."""
 
     def sample(population: Sequence[Any], count: int) -> list[Any]:
-        source.sample = random.sample
+        source.sample = random.sample  # for any further sample
         return selected(population, count, seed, number)
 
     source = SimpleNamespace(sample=sample)

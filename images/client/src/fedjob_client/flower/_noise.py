@@ -18,12 +18,13 @@ from fedjob_client.trainer import Array
 @cache
 def protect_noise() -> None:
     """Replace the function that both kinds of `LocalDpMod` draw their noise with."""
-    for module in (sys.modules[localdp_mod.add_gaussian_noise_inplace.__module__], localdp_mod):
+    defining_module = sys.modules[localdp_mod.add_gaussian_noise_inplace.__module__]
+    for module in (defining_module, localdp_mod):  # the second has imported it by name
         vars(module)["add_gaussian_noise_inplace"] = _add_noise
 
 
 def _add_noise(input_arrays: list[Array], std_dev: float) -> None:
-    mark_private("LocalDpMod")
+    mark_private("LocalDpMod")  # from here on, this process seeds no training from the job's seed
     generator = np.random.default_rng()
     for array in input_arrays:
         array[...] += generator.normal(0, std_dev, array.shape).astype(array.dtype)

@@ -5,6 +5,8 @@ different metrics and with an outlier. If no candidate agrees, further rehearsal
 that changes with the seed, for example, means that the strategy adds noise.
 
 Agreement is evidence, not proof: a strategy may react to values that no rehearsal has.
+
+A strategy is *live* if it will run beside the job, as under ``fedjob run DIR``; with a manifest it does not run.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -21,12 +23,12 @@ from fedjob_client.flower._synthetic import Kind, Model, is_counter
 from fedjob_client.flower._takeover import Start
 
 MAX_VALUES: Final = 1 << 26
-"""Values in the replies of a rehearsal, beyond `MIN_ROUNDS`; and in those of one round."""
+"""The budget of numbers in all replies of a rehearsal. It limits clients and rounds, but not below `MIN_ROUNDS`."""
 MAX_ARRAYS: Final = 30_000
-"""Arrays in the replies of a rehearsal, beyond `MIN_ROUNDS`: a few seconds."""
+"""The budget of arrays in all replies of a rehearsal; so many take a few seconds."""
 MIN_ROUNDS: Final = 3
 MAX_NAMES: Final = 16
-"""Metrics that are found one by one, by a `KeyError`."""
+"""At most so many names of metrics are learned from the strategy's `KeyError`s, each in a further rehearsal."""
 KINDS: Final[tuple[Kind, ...]] = ("numbers", "flags", "texts", "lists")
 
 FOR_NOISE: Final = (
@@ -69,6 +71,7 @@ class Probe:
     """Compares the strategy of an app with candidates of fedjob, of which it prefers the first."""
 
     found: Start
+    """The arguments with which the app has started its strategy."""
     parts: Sequence[Any]
     """The strategy, the server, and the objects that they hold."""
     candidates: Sequence[Mapping[str, Any]]
@@ -85,6 +88,7 @@ class Probe:
                 base = replace(base, model=scratch.call(lambda: _model(initial())))
                 verdict = self._judge(base)
             if isinstance(verdict, Different) and isinstance(self.found.strategy, Strategy):
+                # The strategy may merely weight by another metric, so each one that it reads is tried as the weight.
                 weighted = (
                     self._judge(replace(base, weight_key=name, names=(weight_key,))) for name in verdict.metrics
                 )
@@ -97,14 +101,15 @@ class Probe:
         """Rehearse with the real shapes, and with small arrays if those allow more rounds or clients."""
         elements = max(1, sum(array.size for array in base.model.values()))
         real = self._sized(base, min(base.clients, max(MAX_VALUES // elements, 3)))
+        # At most three entries along each axis.
         cut = {name: np.array(array[(slice(3),) * array.ndim]) for name, array in base.model.items()}
         small = self._sized(replace(base, model=cut), base.clients)
         sizes = [real] if (real.rounds, real.clients) == (small.rounds, small.clients) else [small, real]
         agreeing = set(range(len(self.candidates)))
         errors = []
-        passed = None
+        has_passed = False
         for size in sizes:
-            if passed and size.clients < small.clients:
+            if has_passed and size.clients < small.clients:
                 break
             for scenario, outcome in self._variants(size):
                 agreeing &= set(outcome.agreeing)
@@ -113,10 +118,10 @@ class Probe:
                 if outcome.error:
                     errors.append(outcome.error)
                 elif scenario.has_outlier:
-                    passed = scenario
+                    has_passed = True
                 elif not base.is_live and (different := self._settings(scenario, outcome)):
                     return different
-        return Same(self.candidates[min(agreeing)], base.weight_key) if passed else Unknown(errors[0])
+        return Same(self.candidates[min(agreeing)], base.weight_key) if has_passed else Unknown(errors[0])
 
     def _sized(self, base: Scenario, clients: int) -> Scenario:
         """Limit the rounds, and give the strategy as many clients as it waits for."""
@@ -125,8 +130,9 @@ class Probe:
                 if name.startswith("min_") and name.endswith(("_nodes", "_clients")) and isinstance(value, int):
                     clients = max(clients, value)
         elements = max(1, sum(array.size for array in base.model.values()))
-        replies = min(MAX_VALUES // elements, MAX_ARRAYS // (len(base.model) + 4))
-        return replace(base, clients=clients, rounds=min(self.found.rounds, max(MIN_ROUNDS, replies // clients)))
+        affordable_replies = min(MAX_VALUES // elements, MAX_ARRAYS // (len(base.model) + 4))
+        rounds = max(MIN_ROUNDS, affordable_replies // clients)
+        return replace(base, clients=clients, rounds=min(self.found.rounds, rounds))
 
     def _variants(self, size: Scenario) -> list[tuple[Scenario, Outcome]]:
         """Rehearse with each type of metric that may matter, without and with an outlier."""
@@ -138,15 +144,21 @@ class Probe:
                 break
             if not outcome.error:
                 variants.append(self._with_names(replace(scenario, has_outlier=True, rounds=MIN_ROUNDS)))
-            if any(not each.error for _, each in variants) and (kind != "numbers" or not outcome.asked):
+            has_succeeded = any(not earlier.error for _, earlier in variants)
+            may_read_flags = kind == "numbers" and bool(outcome.asked)  # as flags, all these numbers would be true
+            if has_succeeded and not may_read_flags:
                 break
         return variants
 
     def _with_names(self, scenario: Scenario) -> tuple[Scenario, Outcome]:
-        """Rehearse, and again with each metric that was missed in a copy of a record."""
+        """Rehearse, and repeat that with each metric for which the strategy raises a `KeyError`.
+
+        Synthetic replies invent any metric on demand, but a copy that the strategy makes has only the listed ones.
+        """
         while True:
             outcome = self._rehearse(scenario)
-            if outcome.missing in ("", *scenario.names) or len(scenario.names) == MAX_NAMES:
+            misses_new_name = bool(outcome.missing) and outcome.missing not in scenario.names
+            if not misses_new_name or len(scenario.names) == MAX_NAMES:
                 return scenario, outcome
             scenario = replace(scenario, names=(*scenario.names, outcome.missing))
 
@@ -155,9 +167,13 @@ class Probe:
 
     def _settings(self, scenario: Scenario, outcome: Outcome) -> Different | None:
         """Find settings that a manifest cannot have, since they are read without running the loop."""
-        read, again = (self._rehearse(replace(scenario, only_configures=True, seed=seed)) for seed in (0, 1))
+        read = self._rehearse(replace(scenario, only_configures=True, seed=0))
+        again = self._rehearse(replace(scenario, only_configures=True, seed=1))
         keys = sorted(outcome.settings.keys() | read.settings.keys())
-        volatile = {key[1] for key in keys if read.settings.get(key) != again.settings.get(key)}  # such as the time
+        # Settings that differ even between two readings, such as the time, are ignored.
+        volatile = {
+            name for number, name in keys if read.settings.get((number, name)) != again.settings.get((number, name))
+        }
         for number, name in keys:
             if name not in volatile and outcome.settings.get((number, name)) != read.settings.get((number, name)):
                 subject = f"the setting {name}" if name else "the number of clients"
@@ -165,7 +181,7 @@ class Probe:
         return None
 
     def _explain(self, scenario: Scenario, outcome: Outcome) -> Different:
-        """Name the feature by what it takes to show the difference."""
+        """Find out why the app's models differ, by varying one thing at a time: the seed, and then the metrics."""
         if outcome.feature:
             runs_live = not scenario.is_live and not self._rehearse(replace(scenario, is_live=True)).feature
             remedy = "leave the rounds to Flower's own loop, and do the rest before or after it"
@@ -179,7 +195,8 @@ class Probe:
             if any(self._changes(outcome, replace(scenario, shift=1, kind=kind)) for kind in (scenario.kind, "flags")):
                 return Different(f"selects or weights replies by their {', '.join(names)}", FOR_METRICS, names)
         feature = "aggregates by a rule of its own"
-        if 0 < len(outcome.arrays) < sum(not is_counter(array) for array in scenario.model.values()):
+        compared_arrays = sum(not is_counter(array) for array in scenario.model.values())
+        if 0 < len(outcome.arrays) < compared_arrays:
             feature = f"treats some arrays differently ({', '.join(outcome.arrays[:3])})"
         elif outcome.rounds > 1:
             feature = f"has a state or a schedule that changes the aggregation in round {outcome.rounds}"

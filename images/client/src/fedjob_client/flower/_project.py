@@ -23,6 +23,7 @@ class Project:
 
     name: str
     apps: Mapping[str, str]
+    """The import paths of ``serverapp`` and ``clientapp``."""
     config: Mapping[str, Any]
     supernodes: int | None
 
@@ -39,11 +40,12 @@ class Project:
         }
 
     def spec_of(self, found: Start, translation: Translation, clients: int, **parameters: Any) -> dict[str, Any]:
-        """Return the spec of the job for a strategy."""
+        """Return the spec for the strategy that the app has started with ``found``, and its counterpart in fedjob."""
+        weights_by_examples = translation.weight_key in EXAMPLES
         spec = self.spec(
             clients,
             order=order_of(found.arrays or ()),
-            weightKey=None if translation.weight_key in EXAMPLES else translation.weight_key,
+            weightKey=None if weights_by_examples else translation.weight_key,
             unweighted=is_unweighted(translation.strategy),
             **parameters,
         )
@@ -55,7 +57,8 @@ def read_project(folder: Path, run_config: Sequence[str]) -> Project:
     project = get_project_config(folder)
     flower = project["tool"]["flwr"]
     federations = flower.get("federations", {})
-    supernodes = federations.get(federations.get("default"), {}).get("options", {}).get("num-supernodes")
+    default_federation = federations.get(federations.get("default"), {})
+    supernodes = default_federation.get("options", {}).get("num-supernodes")
     # One at a time: of a.b=1 and a.c=2 in two options, Flower's parser keeps only the last.
     overrides = {name: value for text in run_config for name, value in parse_config_args([text]).items()}
     return Project(

@@ -3,6 +3,8 @@
 One such run is a *rehearsal*. Its `Scenario` sets the model, the clients and their metrics. After each round, the app's
 model is compared with those of some *candidates* among fedjob's strategies, and the `Outcome` says which still agree.
 This changes the strategy, so it belongs in a forked process that is thrown away.
+
+*Legacy* means Flower's older API, with a `Server` and proxies in place of a grid and messages.
 """
 
 import hashlib
@@ -25,6 +27,8 @@ from fedjob_client.flower._synthetic import Model
 from fedjob_client.flower._takeover import Start, identify
 
 OK: Final = common.Status(common.Code.OK, "")
+_RECEIVERS: Final = ""
+"""In `Outcome.settings`, the name under which the number of a round's clients is kept."""
 METRIC_FUNCTIONS: Final = (
     "train_metrics_aggr_fn",
     "evaluate_metrics_aggr_fn",
@@ -47,7 +51,7 @@ class Scenario:
     has_outlier: bool = False
     kind: made_up.Kind = "numbers"
     names: tuple[str, ...] = ()
-    """Metrics that replies list; they have all others only when asked."""
+    """The metrics that every reply contains. Any other is invented when the strategy looks it up."""
     shift: int = 0
     """Gives each client the metrics of a later one."""
     seed: int = 0
@@ -65,7 +69,7 @@ class Outcome:
     arrays: list[str] = field(default_factory=list)
     """Arrays that differed in the last round."""
     digests: list[str] = field(default_factory=list)
-    """Of the model after each round."""
+    """The digest of the model after each round."""
     asked: set[str] = field(default_factory=set)
     """Metrics that the strategy looked up in replies to training."""
     settings: dict[tuple[int, str], set[str]] = field(default_factory=dict)
@@ -87,12 +91,13 @@ class Rehearsal:
     def __init__(
         self, found: Start, parts: Sequence[Any], candidates: Sequence[Mapping[str, Any]], scenario: Scenario
     ) -> None:
-        self._found = found
+        self._started = found
         self._parts = parts
         self.scenario = scenario
         self._expectations = [made_up.Expectation(spec) for spec in candidates]
         self.outcome = Outcome(agreeing=list(range(len(candidates))))
         self._model = self._trained = scenario.model
+        """The app's current model, and the part of it that the clients of this round train."""
         self._updates: list[Any] = []
         self._batch: object = None
         self._is_over = False
@@ -102,7 +107,7 @@ class Rehearsal:
         try:
             identify()
             seed_everything(self.scenario.seed)
-            final = self._run_strategy() if isinstance(self._found.strategy, Strategy) else self._run_server()
+            final = self._run_strategy() if isinstance(self._started.strategy, Strategy) else self._run_server()
             if not self.scenario.only_configures and not self._is_over:
                 self._finish(final)
         except _Over:
@@ -114,14 +119,15 @@ class Rehearsal:
         return self.outcome
 
     def _run_strategy(self) -> Model | None:
-        started = self._found
+        started = self._started
         grid = _Grid(self)
         arrays = _record(self._model)
         strategy = started.strategy
         config = ConfigRecord(dict(started.train_config))
         if self.scenario.only_configures:
             for number in range(1, self.scenario.rounds + 1):
-                self._note(number, [_settings(each) for each in strategy.configure_train(number, arrays, config, grid)])
+                messages = strategy.configure_train(number, arrays, config, grid)
+                self._note(number, [_settings(message) for message in messages])
             return None
         self._watch("aggregate_train", _arrays, MetricRecord)
         arguments = {
@@ -136,14 +142,15 @@ class Rehearsal:
         return _arrays(result.arrays) if getattr(result, "arrays", None) else None
 
     def _run_server(self) -> Model | None:
-        strategy = self._found.strategy
+        strategy = self._started.strategy
         manager = SimpleClientManager()
         initial = _parameters(self._model)
         for node in range(1, self.scenario.clients + 1):
             manager.register(_SyntheticProxy(self, node))
         if self.scenario.only_configures:
             for number in range(1, self.scenario.rounds + 1):
-                self._note(number, [each.config for _, each in strategy.configure_fit(number, initial, manager)])
+                instructions = strategy.configure_fit(number, initial, manager)
+                self._note(number, [instruction.config for _, instruction in instructions])
             return None
         self._watch("aggregate_fit", _listed, dict)
 
@@ -153,12 +160,12 @@ class Rehearsal:
         evaluating = [part for part in self._parts if getattr(part, "evaluate_fn", None)]
         for part in evaluating:
             part.evaluate_fn = evaluate
-        if not evaluating:  # an own method would load the real data
+        if not evaluating:  # an overridden evaluate would load the real data
             strategy.evaluate = evaluate
         strategy.initialize_parameters = lambda *_, **__: initial
-        server = self._found.server or Server(client_manager=manager, strategy=strategy)
+        server = self._started.server or Server(client_manager=manager, strategy=strategy)
         vars(server).update(_client_manager=manager, max_workers=1)
-        server.fit(num_rounds=self._found.rounds, timeout=None)
+        server.fit(num_rounds=self._started.rounds, timeout=None)
         return _listed(server.parameters)
 
     def _watch(self, method: str, convert: Callable[[Any], Model], record: type[Any]) -> None:
@@ -167,18 +174,21 @@ class Rehearsal:
             for name in METRIC_FUNCTIONS:
                 if getattr(part, name, None):
                     setattr(part, name, lambda *_: self.metrics(record))
-        aggregate = getattr(self._found.strategy, method)
+        aggregate = getattr(self._started.strategy, method)
+        is_legacy = record is dict
 
         def watched(*args: Any, **named: Any) -> Any:
-            if self._is_over:  # a legacy server takes what its threads raise for failures of clients
+            if self._is_over:  # a legacy server has caught the first `_Over` in a thread, as a client's failure
                 raise _Over
-            if record is dict:  # the order of a legacy server's results is that of a set, and changes the rounding
-                named.get("results", args[1] if args[1:] else []).sort(key=lambda pair: pair[1].num_examples)
+            if is_legacy:  # its results come in the order of a set, which would change the rounding
+                results = named.get("results", args[1] if len(args) > 1 else [])
+                results.sort(key=lambda proxy_and_reply: proxy_and_reply[1].num_examples)
             result = aggregate(*args, **named)
-            self._close(convert(result[0]) if result[0] else self._model)
+            arrays = result[0]
+            self._compare_round(convert(arrays) if arrays else self._model)
             return result
 
-        setattr(self._found.strategy, method, watched)
+        setattr(self._started.strategy, method, watched)
 
     def loss(self, position: int = 0) -> Any:
         """Return a made-up loss."""
@@ -201,21 +211,24 @@ class Rehearsal:
     def train(self, batch: object, sent: Sequence[Model], settings: Mapping[str, Any]) -> tuple[Model, int]:
         """Return the next client's arrays, and its position among those of the round, which ``batch`` identifies."""
         first = self._named(sent[0]) if sent else {}
-        if batch != self._batch:
-            self._close(first)  # a loop that aggregates by itself
+        is_new_round = batch != self._batch
+        if is_new_round:
+            self._compare_round(
+                first
+            )  # if the app's loop aggregates by itself, its result shows only in what it sends next
             self._batch = batch
             self.outcome.rounds += 1
             is_part = first and all(
                 name in self._model and self._model[name].shape == first[name].shape for name in first
             )
             self._trained = {name: self._model[name] for name in first} if is_part else self._model
-            if self.outcome.rounds > self._found.rounds:
+            if self.outcome.rounds > self._started.rounds:
                 self.stop("trains more often than once in a round")
         if not self.scenario.is_live and (len(sent) != 1 or made_up.differing(self._model, first)):
             self.stop("sends its clients other arrays than the aggregated model")
         position = len(self._updates)
         self._note(self.outcome.rounds, [settings])
-        self.outcome.settings[self.outcome.rounds, ""] = {str(position + 1)}
+        self.outcome.settings[self.outcome.rounds, _RECEIVERS] = {str(position + 1)}
         self._updates.append(made_up.update(self.outcome.rounds, position, has_outlier=self.scenario.has_outlier))
         return made_up.moved(self._trained, self._updates[-1]), position
 
@@ -227,9 +240,9 @@ class Rehearsal:
         raise _Over
 
     def _note(self, number: int, messages: Sequence[Mapping[str, Any]]) -> None:
-        """Record settings; the empty name has the number of receivers."""
+        """Record the settings in a round's messages, and how many there are."""
         for settings in messages:
-            self.outcome.settings[number, ""] = {str(len(messages))}
+            self.outcome.settings[number, _RECEIVERS] = {str(len(messages))}
             for name, value in settings.items():
                 self.outcome.settings.setdefault((number, name), set()).add(repr(value))
 
@@ -238,7 +251,7 @@ class Rehearsal:
         is_list = len(model) == len(self._model) and model.keys().isdisjoint(self._model)
         return dict(zip(self._model, model.values(), strict=True)) if is_list else model
 
-    def _close(self, model: Model) -> None:
+    def _compare_round(self, model: Model) -> None:
         """Compare the result of the open round, if there is one."""
         if not self._updates:
             return
@@ -254,17 +267,22 @@ class Rehearsal:
         outcome.arrays = min(differing.values(), key=len)
         self._model = self._model | model
         self._updates = []
-        if not outcome.agreeing or self.scenario.rounds <= outcome.rounds < self._found.rounds:
+        has_probed_enough = outcome.rounds >= self.scenario.rounds
+        would_continue = outcome.rounds < self._started.rounds
+        if not outcome.agreeing or (has_probed_enough and would_continue):
             self.stop()
 
     def _finish(self, final: Model | None) -> None:
+        """Check the model that the app's loop has returned, and that it has run all rounds."""
         is_live = self.scenario.is_live
         if final:
-            self._close(final)
+            self._compare_round(final)
             is_earlier = _digest(final) in self.outcome.digests
-            if made_up.differing(self._model, self._model | self._named(final)) and not (is_live and is_earlier):
+            is_changed = bool(made_up.differing(self._model, self._model | self._named(final)))
+            is_allowed = is_live and is_earlier  # a strategy that really runs may return its best model
+            if is_changed and not is_allowed:
                 self.stop("returns an earlier model" if is_earlier else "changes the model after the aggregation")
-        if not is_live and self.outcome.rounds < self._found.rounds:
+        if not is_live and self.outcome.rounds < self._started.rounds:
             self.stop("stops early or skips rounds")
 
 
@@ -306,8 +324,11 @@ class _Grid:
         records |= {"metrics": metrics(MetricRecord), "config": metrics(ConfigRecord)}
 
         def guess(name: str) -> Any:
+            """Return the record that the strategy probably means by a name which only its own clients know."""
             is_model = any(word in name for word in ("array", "model", "param", "weights"))
-            return next(iter(records.values())) if is_model else records["metrics" if "metric" in name else "config"]
+            if is_model:
+                return next(iter(records.values()))
+            return records["metrics"] if "metric" in name else records["config"]
 
         return Message(made_up.answering(RecordDict, records, guess), reply_to=message)
 

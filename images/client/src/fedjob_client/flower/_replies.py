@@ -37,14 +37,22 @@ def numbers(record: Mapping[str, Any]) -> Metrics:
 def measured(content: RecordDict, key: str) -> tuple[float | None, Metrics]:
     """Return the weight in a reply, which is the metric ``key``, and the other metrics."""
     values: dict[str, Any] = {}
-    for name, record in [*content.items(), *content.metric_records.items()]:  # metrics win over settings
+    # Metric records come again at the end, so that they override a config record's value of the same name.
+    for name, record in [*content.items(), *content.metric_records.items()]:
         if not isinstance(record, ArrayRecord) and not name.endswith(".status"):
             values |= record
-    weight = next((values.pop(name) for name in (EXAMPLES if key in EXAMPLES else [key]) if name in values), None)
+    weight_names = EXAMPLES if key in EXAMPLES else (key,)
+    weight = None
+    for name in weight_names:
+        if name in values:
+            weight = values.pop(name)
+            break
     legacy_counts = [record for name, record in content.metric_records.items() if name.endswith("res.num_examples")]
-    if legacy_counts and key in EXAMPLES:  # the metrics of a NumPyClient may use the name, too
+    if legacy_counts and key in EXAMPLES:  # a NumPyClient's real count overrides a metric of the same name
         weight = legacy_counts[0]["num_examples"]
-    return weight if isinstance(weight, int | float) else None, numbers(values)
+    if not isinstance(weight, int | float):
+        weight = None
+    return weight, numbers(values)
 
 
 def whole_weight(weight: float, key: str) -> int:
@@ -56,6 +64,6 @@ def whole_weight(weight: float, key: str) -> int:
 
 
 def failed_status(content: RecordDict) -> str | None:
-    """Return the message of a legacy client whose status is not OK."""
+    """Return the error message of a client of the older API, if its status code is not 0, which means OK."""
     statuses = (record for name, record in content.config_records.items() if name.endswith("res.status"))
     return next((str(status["message"]) for status in statuses if status["code"]), None)

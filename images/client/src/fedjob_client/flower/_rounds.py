@@ -37,8 +37,9 @@ from fedjob_client.trainer import Metrics, Params
 from fedjob_protocol._numerics.tensors import decode
 
 WITH_STATE: Final = frozenset({"FedAvgM", "FedAdam", "FedYogi", "FedAdagrad"})
+"""The strategies that keep a momentum between rounds."""
 Replies: TypeAlias = dict[int, Any]
-"""The content of each client's reply, or the reason why it has none."""
+"""By client: the content of its reply, or a string with the reason why it has failed."""
 
 
 class Rounds:
@@ -48,8 +49,8 @@ class Rounds:
         ask: Sends a request about the stage's job to `fedjob run`, and returns the answer.
         begin: Creates the job, unless it exists.
         files: The files of the stage.
-        nodes: The grid.
-        spec: The spec of the job.
+        nodes: The grid, through which the app sends messages. Node ``i + 1`` is client i.
+        spec: The spec of the job. Its model parameter ``readsUpdates`` says whether the app needs each client's arrays.
         keeps_models: Keep the model of each round, for code of the app that sees it again in a replay.
     """
 
@@ -73,6 +74,7 @@ class Rounds:
         self.strategy: str = spec["strategy"]["name"]
         self.weight_key: str = self._parameters.get("weightKey", EXAMPLES[0])
         self.number = 0
+        """The current round; 0 before the first."""
         self.model: Params = {}
         """The committed model of this round."""
         self.base: Params = {}
@@ -93,7 +95,9 @@ class Rounds:
             return []
         kinds = {message.metadata.message_type.partition(".")[0] for message in messages}
         sent = {message.metadata.dst_node_id - 1: message for message in messages}
-        if len(sent) < len(messages) or not sent.keys() <= set(range(self._nodes.count)):
+        has_repeated_node = len(sent) < len(messages)
+        has_unknown_node = not sent.keys() <= set(range(self._nodes.count))
+        if has_repeated_node or has_unknown_node:
             self._nodes.refuse("the strategy sends several messages to one node, or one to no node; send one per node")
         if kinds == {"get_parameters"} and not self.number and len(sent) == 1:
             replies = dict.fromkeys(sent, self._initial_model())
@@ -102,10 +106,10 @@ class Rounds:
         elif kinds == {"evaluate"} and self._is_open and not self._has_evaluated:
             self._has_evaluated = True
             if not self.is_replay:
-                self.record["evaluate"] = self._exchange("evaluate", sent)[0]
+                self.record["evaluate"], _ = self._exchange("evaluate", sent)
             replies = self.record.get("evaluate", {})
         else:
-            self._nodes.own_messages(messages)
+            self._nodes.own_messages(messages)  # refuses the app
         return [self._reply(index, reply, sent.get(index, messages[0])) for index, reply in sorted(replies.items())]
 
     def train(self, sent: Mapping[int, Message]) -> Replies:
@@ -127,10 +131,13 @@ class Rounds:
             self.model = model_of(load(self._model_file(), "arrays"))
             return self._with_model(self.record["train"])
         replies, answer = self._exchange("train", sent)
-        committed = dict(decode(Path(answer["model"]).read_bytes())[0])
-        self.model = unmasked(in_order(committed, self._parameters.get("order", ())), self._infinite)
+        committed, _ = decode(Path(answer["model"]).read_bytes())
+        ordered = in_order(dict(committed), self._parameters.get("order", ()))
+        self.model = unmasked(ordered, self._infinite)  # the job's model has zeros in place of infinite values
         self._check([reply for reply in replies.values() if not isinstance(reply, str)])
-        layouts = {index: each if isinstance(each, str) else without_values(each) for index, each in replies.items()}
+        layouts = {
+            index: reply if isinstance(reply, str) else without_values(reply) for index, reply in replies.items()
+        }
         self.record = {"train": layouts}
         return replies if self._parameters.get("readsUpdates") else self._with_model(replies)
 
@@ -144,9 +151,10 @@ class Rounds:
             save(self._files.record(self.number), {"record": self.record})
         shutil.rmtree(self._files.mailbox(self.number), ignore_errors=True)
         prefixes = {"server": "", "clients": "clients/" if "server" in self.metrics else "", "train": "train/"}
-        shown = {
-            prefixes[source] + name: value for source, each in self.metrics.items() for name, value in each.items()
-        }
+        shown = {}
+        for source, metrics in self.metrics.items():
+            for name, value in metrics.items():
+                shown[prefixes[source] + name] = value
         self._ask("report", round=self.number, metrics=shown)
 
     @cached_property
@@ -164,13 +172,16 @@ class Rounds:
         return CONVERSIONS.getparametersres_to_recorddict(result, keep_input=True)
 
     def _exchange(self, kind: str, sent: Mapping[int, Message]) -> tuple[Replies, Any]:
+        """Have the clients answer their messages. Return their replies, and the answer of ``fedjob run``."""
         file = self._files.messages(self.number, kind)
         if not file.exists():  # after a resume, clients may be answering it already
             parts = {
-                str(i): (each.content, each.metadata.message_type, each.metadata.group_id) for i, each in sent.items()
+                str(index): (message.content, message.metadata.message_type, message.metadata.group_id)
+                for index, message in sent.items()
             }
             save(file, parts)
         clients = sorted(map(int, names_in(file)))
+        # A job's round needs a participant. Without messages, client 0 returns the model unchanged.
         answer = self._ask(kind, round=self.number, clients=clients or [0])
         replies = {
             index: answer["errors"].get(str(index)) or load(self._files.reply(self.number, kind, index), "content")
@@ -179,24 +190,29 @@ class Rounds:
         return replies, answer
 
     def _check(self, replies: list[RecordDict]) -> None:
-        """Refuse replies of which the job's mean is not Flower's."""
+        """Refuse replies whose mean in the job would differ from Flower's, by their arrays or by rounded weights."""
         layouts = [places(arrays_in(reply), self.model) for reply in replies]
         if any(layout != layouts[0] for layout in layouts):
             self._nodes.refuse(f"round {self.number}: the clients returned different arrays; all must return the same")
         if self._parameters.get("unweighted"):
             return
-        weights = [measured(reply, self.weight_key)[0] or 0 for reply in replies]
-        used = [whole_weight(weight, self.weight_key) for weight in weights]
+        measurements = [measured(reply, self.weight_key) for reply in replies]
+        weights = [weight or 0 for weight, _ in measurements]
+        integers = [whole_weight(weight, self.weight_key) for weight in weights]
         total = sum(weights) or 1
-        total_used = sum(used) or 1
-        if not all(math.isclose(a / total, b / total_used, abs_tol=1e-6) for a, b in zip(weights, used, strict=True)):
+        integer_total = sum(integers) or 1
+        keeps_shares = all(
+            math.isclose(weight / total, integer / integer_total, abs_tol=1e-6)
+            for weight, integer in zip(weights, integers, strict=True)
+        )
+        if not keeps_shares:
             self._nodes.refuse(
                 f"round {self.number}: the weights {weights[:5]} ({self.weight_key}) cannot be summed exactly; send "
                 "integers from all clients, or floats from 0.001 to 1e6 under a weighted_by_key of your own"
             )
 
     def _with_model(self, replies: Replies) -> Replies:
-        """Put the round's model in the place of updates that were not kept; it is their mean."""
+        """Give each reply the committed model in place of its arrays, which were not kept. Their mean is that model."""
         contents = {index: reply for index, reply in replies.items() if not isinstance(reply, str)}
         if not contents:
             return replies

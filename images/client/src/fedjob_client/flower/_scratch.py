@@ -32,7 +32,7 @@ from fedjob_protocol._runtime.system import FLOWER_NEEDS_FORK, IS_UNIX
 T = TypeVar("T")
 
 SECONDS: Final = 120
-"""Limit of a call. Libraries with threads of their own may hang after a fork."""
+"""The time limit of a call. Libraries with threads of their own may hang after a fork."""
 TRACKERS: Final = ("wandb", "mlflow", "comet_ml", "neptune", "clearml", "tensorboardX", "torch.utils.tensorboard")
 REMOTE: Final = (*TRACKERS, "requests", "httpx", "boto3", "botocore")
 """Libraries whose calls by the app do nothing."""
@@ -57,6 +57,7 @@ MOVERS: Final = {f"os:{name}": (0, "src") for name in ("rename", "replace", "lin
 FORBIDDEN: Final = frozenset(
     ["socket.connect", "socket.sendto", "socket.getaddrinfo", "subprocess.Popen", "os.system", "os.posix_spawn"]
 )
+"""Audit events that are always refused."""
 CHANGES: Final = frozenset(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree", "sqlite3.connect"])
 """Audit events whose first argument is a path that changes."""
 
@@ -90,7 +91,8 @@ def call(function: Callable[[], T], holders: Iterable[object] = ()) -> T:
         os.close(writing)
         try:
             with os.fdopen(reading, "rb") as answer:
-                if not select.select([answer], [], [], SECONDS)[0]:
+                readable, _, _ = select.select([answer], [], [], SECONDS)
+                if not readable:
                     raise ScratchError(f"no answer within {SECONDS} s")
                 result: T = pickle.load(answer)  # noqa: S301 - from our own child
         except (EOFError, pickle.UnpicklingError):
@@ -102,8 +104,8 @@ def call(function: Callable[[], T], holders: Iterable[object] = ()) -> T:
 
 
 def _detach(kept: int) -> None:
-    """Let go of the parent's files, connections and threads."""
-    gc.freeze()  # a collection would copy all of its memory
+    """Let go of the parent's files, connections and threads, except for the descriptor ``kept``."""
+    gc.freeze()  # a garbage collection would write to all pages that are shared with the parent, and so copy them
     nothing = os.open(os.devnull, os.O_RDWR)
     for descriptor in {int(path.name) for path in Path("/dev/fd").iterdir()} - {kept, nothing}:
         with suppress(OSError):
@@ -119,22 +121,26 @@ def _mute(holders: Iterable[object]) -> None:
     """Replace trackers and HTTP clients in the holders, their modules, and the modules of the current folder."""
     holders = list(holders)
     folder = f"{Path.cwd()}{os.sep}"
-    homes = {kind.__module__ for holder in holders for kind in type(holder).__mro__}
+    defining_modules = {kind.__module__ for holder in holders for kind in type(holder).__mro__}
     for name, module in list(sys.modules.items()):
         file = str(getattr(module, "__dict__", {}).get("__file__"))
-        if name in homes or (file.startswith(folder) and "site-packages" not in file):
+        belongs_to_app = file.startswith(folder) and "site-packages" not in file
+        if name in defining_modules or belongs_to_app:
             holders.append(module)
+    remote_prefixes = tuple(f"{library}." for library in REMOTE)
     for holder in holders:
         for name, value in list(vars(holder).items()):
-            if f"{_home(value)}.".startswith(tuple(f"{library}." for library in REMOTE)):
+            if f"{_module_name_of(value)}.".startswith(remote_prefixes):
                 vars(holder)[name] = MagicMock()
     sys.modules.update({name: MagicMock() for name in TRACKERS})  # for imports inside functions
 
 
-def _home(value: object) -> str:
+def _module_name_of(value: object) -> str:
     if isinstance(value, ModuleType):
         return value.__name__
-    return (value if isinstance(value, type | FunctionType) else type(value)).__module__
+    if isinstance(value, type | FunctionType):
+        return value.__module__
+    return type(value).__module__
 
 
 class _Overlay:
@@ -142,7 +148,8 @@ class _Overlay:
 
     def __init__(self, root: Path) -> None:
         self._root = root
-        self._is_busy = False
+        self._is_suspended = False
+        """True while paths are not redirected, as during the overlay's own file operations."""
 
     def install(self) -> None:
         """Redirect the file functions of this process for good."""
@@ -159,27 +166,28 @@ class _Overlay:
     def _redirect(
         self, function: Callable[..., Any], position: int, keyword: str, *, is_writing: bool | None
     ) -> Callable[..., Any]:
+        """Wrap a function so that its path leads into the overlay. If ``is_writing`` is ``None``, its mode decides."""
+
         def redirected(*given: Any, **named: Any) -> Any:
             args = dict(enumerate(given))
             path = args.get(position, named.get(keyword))
-            if isinstance(path, str | bytes | os.PathLike) and not self._is_busy and named.get("dir_fd") is None:
+            if isinstance(path, str | bytes | os.PathLike) and not self._is_suspended and named.get("dir_fd") is None:
                 mode = args.get(position + 1, named.get("mode", "r"))
-                place = self._place(
-                    Path(os.fsdecode(path)), is_writing=_writes(mode) if is_writing is None else is_writing
-                )
+                writes = _writes(mode) if is_writing is None else is_writing
+                place = self._place(Path(os.fsdecode(path)), is_writing=writes)
                 if position in args:
                     args[position] = str(place)
                 else:
                     named[keyword] = str(place)
-            is_tree = getattr(function, "__name__", "") == "rmtree"  # it must see only the copy
-            with patch.object(self, "_is_busy", self._is_busy or is_tree):
+            is_rmtree = getattr(function, "__name__", "") == "rmtree"  # its listings must not lead back to real files
+            with patch.object(self, "_is_suspended", self._is_suspended or is_rmtree):
                 return function(*args.values(), **named)
 
         return redirected
 
     def _place(self, path: Path, *, is_writing: bool) -> Path:
         """Return the path to use instead; an existing file is copied before it changes."""
-        self._is_busy = True
+        self._is_suspended = True
         try:
             path = Path(os.path.normpath(path.absolute()))
             real = "/" / path.relative_to(self._root) if path.is_relative_to(self._root) else path
@@ -187,23 +195,28 @@ class _Overlay:
             if not is_writing:
                 return copy if copy.exists() and not real.is_dir() else real
             if real.parent.is_dir():
-                (copy if real.is_dir() else copy.parent).mkdir(parents=True, exist_ok=True)
+                folder = copy if real.is_dir() else copy.parent
+                folder.mkdir(parents=True, exist_ok=True)
             if real.is_file() and not copy.exists():
                 shutil.copyfile(real, copy)
             return copy
         finally:
-            self._is_busy = False
+            self._is_suspended = False
 
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         """Stop what was not redirected, such as a function that the app imported by name."""
         if event in FORBIDDEN:
             raise PermissionError(f"{event} is not allowed with made-up replies")
-        changes = event in CHANGES or (event == "open" and args[2] & WRITING)
+        opens_for_writing = event == "open" and args[2] & WRITING  # its arguments are path, mode and flags
+        changes = event in CHANGES or opens_for_writing
         if changes and isinstance(args[0], str | bytes | os.PathLike):
-            for path in args[: 2 if event == "os.rename" else 1]:
+            paths = args[:2] if event == "os.rename" else args[:1]
+            for path in paths:
                 if not Path(os.fsdecode(path)).absolute().is_relative_to(self._root):
                     raise PermissionError(f"{path} must not change with made-up replies")
 
 
 def _writes(mode: str | int) -> bool:
-    return bool(mode & WRITING if isinstance(mode, int) else set(mode) & set("wax+"))
+    if isinstance(mode, int):
+        return bool(mode & WRITING)
+    return bool(set(mode) & set("wax+"))

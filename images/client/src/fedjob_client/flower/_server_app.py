@@ -34,11 +34,11 @@ from fedjob_protocol._runtime.lifeline import take_stdin
 
 
 def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
-    """Run the app from start to end."""
+    """Run the app from start to end. ``ask`` sends a request to ``fedjob run``, and returns the answer."""
     project = read_project(Path.cwd(), run_config)
     settings = ask("project", name=project.name, spec=project.spec(), names_clients=project.supernodes is not None)
-    send_in_batches()
-    # The same steps as in the client that creates the initial model of a manifest, for the same model.
+    send_in_batches()  # makes a server of Flower's older API send all messages of a round at once
+    # Import and seed in the same order as a client of a manifest does, so that both create the same initial model.
     for library in settings["libraries"]:
         with suppress(ImportError):
             import_module(library)
@@ -64,7 +64,7 @@ def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
 
 
 def _end_with_parent() -> None:
-    """End this process and those that the app started when standard input closes, which the app does not get."""
+    """End this process and those that the app started when ``fedjob run`` ends, which closes our standard input."""
     lifeline = take_stdin()
 
     def watch() -> None:
@@ -76,7 +76,10 @@ def _end_with_parent() -> None:
 
 def _is_shown(record: logging.LogRecord) -> bool:
     """Leave out Flower's account of the rounds, which `fedjob run` gives. Apps use the same logger."""
-    return record.levelno > logging.WARNING or not Path(record.pathname).is_relative_to(Path(flwr.__file__).parent)
+    if record.levelno > logging.WARNING:
+        return True
+    flower_folder = Path(flwr.__file__).parent
+    return not Path(record.pathname).is_relative_to(flower_folder)
 
 
 def main() -> None:
@@ -95,7 +98,7 @@ def main() -> None:
         try:
             connection.send_bytes(json.dumps({"kind": kind, **fields}).encode())
             return json.loads(connection.recv_bytes())
-        except (EOFError, OSError):
+        except (EOFError, OSError):  # fedjob run has ended, so stop as after Ctrl+C
             raise KeyboardInterrupt from None
 
     with suppress(KeyboardInterrupt):

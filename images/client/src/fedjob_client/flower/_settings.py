@@ -30,7 +30,7 @@ def changes_of(rounds: Sequence[Mapping[str, Any]]) -> dict[str, dict[str, Any]]
 
 
 def settings_in(number: int, first: Mapping[str, Any], changes: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Return the settings of a round."""
+    """Return the settings of the round ``number``: those of the ``first`` round, with all changes up to it."""
     settings = dict(first)
     for since in sorted(changes, key=int):
         if int(since) <= number:

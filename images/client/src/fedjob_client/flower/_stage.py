@@ -2,7 +2,9 @@
 
 An app may start several strategies in turn; each start is a *stage*. In the process of the `ServerApp`, `Stages.run`
 takes the place of ``Strategy.start``: it builds the job's spec, and runs the app's loop against that job. A stage's
-*journal* has its finished rounds, for a resume. *Settling* a stage replaces the journal by the result.
+*journal* has its finished rounds, which a resumed app *replays*. Where no replay is needed, the result replaces it.
+
+A `Translation` is fedjob's strategy that aggregates like the app's; ``is_own`` means that the app has a custom one.
 """
 
 import math
@@ -30,7 +32,7 @@ from fedjob_client.flower._takeover import Loop, Start
 
 NO_DEADLINE: Final = 365 * 24 * 3600
 MAX_KEPT_JOURNAL: Final = 256 << 20
-"""Bytes of a stage's journal that stay after the app has ended, for a further resume."""
+"""A journal of up to so many bytes is kept after the app has ended, for a further resume."""
 
 
 @dataclass(kw_only=True)
@@ -46,6 +48,7 @@ class Stages:
     rounds: int | None
     """Rounds of each stage, instead of the app's."""
     substitute: bool
+    """``--replace-aggregation``: use the nearest strategy of fedjob in place of a custom one."""
     _strategies: list[Any] = field(default_factory=list)
 
     def run(self, found: Start, loop: Loop) -> Any:
@@ -59,6 +62,7 @@ class Stages:
 
         @cache
         def begin() -> None:
+            """Ask for the stage's job, and store its initial model. Only the first call does anything."""
             self.ask(
                 "stage",
                 spec=spec,
@@ -75,24 +79,26 @@ class Stages:
                 f"the app has ended, and the rounds of stage {number} were too large to keep for its own functions; "
                 "get the model with fedjob model pull, or start a new run"
             )
-        if found.arrays is not None and files.initial.exists():  # the app may create other ones each time
+        if found.arrays is not None and files.initial.exists():  # a resumed app may create another initial model
             found = replace(found, arrays=load(files.initial, "arrays"))
-        if files.path.exists():  # a new job waits for its first message, so that a refused app leaves no run
+        is_resumed = files.path.exists()
+        if is_resumed:  # a new job begins only at its first message, so that a refused app leaves no run
             begin()
         if files.result.exists():
             fields, failures = load(files.result, "result")
-            result = fields and Result(**fields)
+            result = Result(**fields) if fields else None
         else:
             keeps_models = bool(found.evaluate_fn) or translation.is_own
             rounds = Rounds(self.ask, begin, files, self.nodes, spec, keeps_models=keeps_models)
             result = self._train(found, loop, rounds, spec["seed"], is_own=translation.is_own)
             failures = rounds.failures
-        if files.path.exists():
+        has_begun = files.path.exists()
+        if has_begun:
             self.ask("finish", failures=failures)
             _store(files, result, failures)
             if not needs_replay:
-                _settle(files)
-        seed_everything(self.seed + number)  # the same with a stored result
+                _replace_journal_by_result(files)
+        seed_everything(self.seed + number)  # later code draws the same numbers, whether the rounds ran or not
         return result
 
     def close(self) -> None:
@@ -100,7 +106,7 @@ class Stages:
         for number in range(1, len(self._strategies) + 1):
             files = StageFiles(self.folder, number)
             if sum(file.stat().st_size for file in files.journal.glob("*")) > MAX_KEPT_JOURNAL:
-                _settle(files)
+                _replace_journal_by_result(files)
 
     def _translated(self, started: Start) -> Translation:
         check_minimums(started.strategy, self.nodes)
@@ -112,7 +118,8 @@ class Stages:
         if is_empty:
             self.nodes.refuse("the strategy starts without arrays; give it an initial model like the clients' replies")
         name = translation.strategy["name"]
-        if translation.has_state and any(started.strategy is other for other in self._strategies):
+        is_reused = any(started.strategy is other for other in self._strategies)
+        if translation.has_state and is_reused:
             self.nodes.refuse(
                 f"the momentum of {name} does not last into a further stage; create a new strategy for it"
             )
@@ -121,9 +128,10 @@ class Stages:
     def _spec(self, started: Start, translation: Translation, number: int) -> dict[str, Any]:
         function = train_metric_function(started.strategy)
         count = self.nodes.count
-        # Krum combines the metrics of the updates that it selects.
-        reads = translation.is_own or "Krum" in translation.strategy["name"]
-        reads |= started.server is None and function is not None and not is_flowers(function)
+        # Updates are kept for the app only if it reads them. Krum does, to combine the metrics of those it selects.
+        # A metric function gets whole replies, except in Flower's older API, which has a server.
+        has_custom_metrics = started.server is None and function is not None and not is_flowers(function)
+        reads = translation.is_own or "Krum" in translation.strategy["name"] or has_custom_metrics
         deadline = math.ceil(min(started.timeout or NO_DEADLINE, NO_DEADLINE))
         return self.project.spec_of(started, translation, count, stage=number, nodes=count, readsUpdates=reads) | {
             "seed": self.seed + number - 1,
@@ -155,14 +163,15 @@ def _has_callbacks(started: Start) -> bool:
 
 
 def _store(files: StageFiles, result: Any, failures: list[str]) -> None:
-    """Add a result to the journal. One of another kind is not stored, and a resume replays its stage."""
+    """Add a result to the journal. Anything but Flower's plain `Result` is left out, and a resume replays its stage."""
     is_plain = type(result) is Result and vars(result).keys() == vars(Result()).keys()
     if not files.result.exists() and (result is None or is_plain):
-        with suppress(TypeError):
-            save(files.journal / files.result.name, {"result": (result and vars(result), failures)})
+        fields = vars(result) if is_plain else None
+        with suppress(TypeError):  # it holds a value that cannot be stored
+            save(files.journal / files.result.name, {"result": (fields, failures)})
 
 
-def _settle(files: StageFiles) -> None:
+def _replace_journal_by_result(files: StageFiles) -> None:
     with suppress(FileNotFoundError):
         (files.journal / files.result.name).replace(files.result)
     if files.result.exists():

@@ -17,7 +17,7 @@ Step: TypeAlias = tuple[int, ...]
 
 
 class States:
-    """The state after the last two messages: in a folder, or without one in memory."""
+    """Keeps the states after the last two messages: in a folder, or in memory if there is none."""
 
     def __init__(self, folder: Path | None) -> None:
         self._folder = folder
@@ -37,13 +37,14 @@ class States:
     def keep(self, step: Step, state: RecordDict) -> None:
         """Store the state that a message left."""
         known = self._steps()
-        if not state and not known:
+        if not state and not known:  # the app has never used its state
             return
         if self._folder:
             save(_file(self._folder, step), {"state": state})
         else:
             self._memory[step] = state
-        for old in known - {step, self._previous(step)}:
+        needed = {step, self._previous(step)}  # the previous one in case this message is repeated
+        for old in known - needed:
             if self._folder:
                 _file(self._folder, old).unlink(missing_ok=True)
             else:
@@ -55,7 +56,13 @@ class States:
     def _steps(self) -> set[Step]:
         if self._folder is None:
             return set(self._memory)
-        return {tuple(map(int, file.stem.split("-")[1:])) for file in self._folder.glob("state-*.zip")}
+        return {_step_of(file) for file in self._folder.glob("state-*.zip")}
+
+
+def _step_of(file: Path) -> Step:
+    """Return the step in a file's name, such as ``(1, 5, 0)`` for ``state-1-5-0.zip``."""
+    numbers = file.stem.removeprefix("state-").split("-")
+    return tuple(map(int, numbers))
 
 
 def _file(folder: Path, step: Step) -> Path:

@@ -3,6 +3,8 @@
 A job aggregates by itself, so both ``fedjob run DIR`` and ``fedjob init --flower`` need this. Flower's own strategies
 are looked up in `NEAREST`. Subclasses, wrappers, custom servers and unknown strategies are *probed*: they run on
 synthetic replies, and their models are compared with those of some candidates.
+
+An app's *parts* are its strategy, its server if it uses Flower's older, *legacy* API, and all wrapped strategies.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -37,7 +39,7 @@ NEAREST: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "Krum": ("Krum", {"byzantine": "num_malicious_nodes"}),
     "MultiKrum": ("MultiKrum", {"byzantine": "num_malicious_nodes", "select": "num_nodes_to_select"}),
 }
-"""Strategy for each of Flower's, with the attribute for each parameter."""
+"""For each of Flower's strategies: the name of ours, and for each of our parameters, Flower's attribute."""
 LEGACY_NAMES: Final = {
     "num_malicious_nodes": "num_malicious_clients",
     "num_nodes_to_select": "num_clients_to_keep",
@@ -61,11 +63,14 @@ FEATURES: Final = {
     "QFedAvg": Different("weights updates by the clients' losses (q-FedAvg)", FOR_RULES),
     "FedAvgAndroid": Different("exchanges raw bytes with Android clients", "use FedAvg with clients in Python"),
 }
-"""Names for a difference that the probe finds."""
+"""Known descriptions by the beginning of a class's name. An error prefers them to the probe's own explanation."""
 HANDWRITTEN: Final = ({"name": "FedAvg"}, {"name": "FedAvg", "weighting": "Uniform"}, {"name": "Median"})
 """Rules that apps write out themselves."""
 NO_WEIGHT_LIMIT: Final = {"maxWeightRatio": 1_000_000}
-"""The largest ratio, for metrics. Updates have no limit, since the clients of an app announce no examples."""
+"""Lifts fedjob's limit on one client's weight in the metrics, which Flower does not have.
+
+Updates have no such limit anyway, since the clients of an app do not announce their numbers of examples.
+"""
 STATES: Final = ("m_t", "v_t", "momentum_vector", "current_arrays")
 """Attributes of Flower's optimizers that are empty before round 1."""
 NOT_RUN: Final = (
@@ -121,38 +126,42 @@ def translate(
         raise TrainerError(f"{subject} {refused.feature}; fedjob does not. Instead, {refused.remedy}")
     candidates = [*filter(None, map(_nearest, parts)), *HANDWRITTEN]
     spec: Mapping[str, Any] = candidates[0]
-    key = next((part.weighted_by_key for part in parts if "weighted_by_key" in vars(part)), None)
-    key = key or ("num-examples" if isinstance(strategy, Strategy) else "num_examples")
+    weight_key = next((part.weighted_by_key for part in parts if "weighted_by_key" in vars(part)), None)
+    if not weight_key:
+        weight_key = "num-examples" if isinstance(strategy, Strategy) else "num_examples"
     is_own = not _is_plain(found)
-    known = _feature(parts, FEATURES)
+    known_difference = _feature(parts, FEATURES)
     warnings = []
     methods = ", ".join(dict.fromkeys(name for part in parts for name in _not_run(part, live=live)))
     if is_own and substitute:
-        lost = f", which {known.feature}" if known else ""
+        lost = f", which {known_difference.feature}" if known_difference else ""
         unused = f"; these methods do not run: {methods}" if methods else ""
         warnings = [f"updates are aggregated by {spec['name']} in place of the app's {subject}{lost}{unused}"]
     elif is_own:
-        verdict = Probe(found, parts, candidates).judge(clients, key, is_live=live, initial=initial)
+        verdict = Probe(found, parts, candidates).judge(clients, weight_key, is_live=live, initial=initial)
         if isinstance(verdict, Same):
             spec = verdict.strategy
-            key = verdict.weight_key
-        elif known or isinstance(verdict, Different) or not live:
-            raise _refusal(subject, known or verdict, spec["name"])
+            weight_key = verdict.weight_key
+        # An undecided probe is enough for a live strategy, whose real models are compared in each round.
+        elif known_difference or isinstance(verdict, Different) or not live:
+            raise _refusal(subject, known_difference or verdict, spec["name"])
         if methods and not live:
             rule = spec["name"] + (" with equal weights" if "weighting" in spec else "")
             agreement = f"the app's {subject} aggregated made-up replies of {clients} clients like {rule}"
             warnings = [
                 f"{agreement}, which takes its place; these methods do not run, so they save and log nothing: {methods}"
             ]
+    parameters: Any = spec.get("parameters", {})
+    is_krum = "byzantine" in parameters
+    is_adaptive = "tau" in parameters  # FedAdam, FedYogi or FedAdagrad
     for part in parts:
-        if "byzantine" in spec.get("parameters", ()) and _nearest(part) == spec:
-            _check_krum(part, spec["parameters"], clients)
-    parameters = spec.get("parameters", {})
+        if is_krum and _nearest(part) == spec:
+            _check_krum(part, parameters, clients)
     return Translation(
         strategy={**spec, **NO_WEIGHT_LIMIT},
         warnings=warnings,
-        weight_key=key,
-        has_state="tau" in parameters or bool(parameters.get("momentum")),
+        weight_key=weight_key,
+        has_state=is_adaptive or bool(parameters.get("momentum")),
         is_own=is_own,
     )
 
@@ -168,7 +177,7 @@ def _refusal(subject: str, verdict: Different | Unknown, nearest: str) -> Traine
 def _parts(found: Start) -> list[Any]:
     """Return the strategy, the server, and all strategies that they hold, outermost first."""
     parts = [part for part in (found.strategy, found.server) if part is not None]
-    for part in parts:
+    for part in parts:  # the list grows, so inner strategies are searched too
         for value in vars(part).values():
             if isinstance(value, dict):
                 held = list(value.values())
@@ -176,8 +185,9 @@ def _parts(found: Start) -> list[Any]:
                 held = list(value)
             else:
                 held = [value]
-            inner = (each for each in held if isinstance(each, Strategy | LegacyStrategy))
-            parts.extend(each for each in inner if not any(each is known for known in parts))
+            for inner in held:
+                if isinstance(inner, Strategy | LegacyStrategy) and not any(inner is known for known in parts):
+                    parts.append(inner)
     return parts
 
 
@@ -191,6 +201,7 @@ def _ancestors(part: object) -> list[str]:
 
 
 def _feature(parts: Sequence[object], table: Mapping[str, Different]) -> Different | None:
+    """Return the first entry of a table whose key begins the name of a Flower class from which a part derives."""
     names = (name for part in parts for name in _ancestors(part))
     return next((feature for name in names for prefix, feature in table.items() if name.startswith(prefix)), None)
 
@@ -208,15 +219,17 @@ def _is_plain(found: Start) -> bool:
 
 
 def _not_run(part: object, *, live: bool) -> Iterator[str]:
+    """Yield the methods that the app has overridden, and that a job would not call."""
+    custom_classes = [kind for kind in type(part).__mro__ if not _is_flowers(kind)]
     for name in NOT_RUN:
-        is_own = any(
-            name in vars(owner) for owner in (part, *(kind for kind in type(part).__mro__ if not _is_flowers(kind)))
-        )
-        if is_own and not (live and name in ("summary", "aggregate_evaluate")):
+        is_overridden = any(name in vars(owner) for owner in (part, *custom_classes))
+        still_runs = live and name in ("summary", "aggregate_evaluate")
+        if is_overridden and not still_runs:
             yield f"{type(part).__name__}.{name}"
 
 
 def _option(strategy: object, name: str) -> str:
+    """Return the name that an option has in the strategy's API."""
     return name if isinstance(strategy, Strategy) else LEGACY_NAMES.get(name, name)
 
 
@@ -234,21 +247,23 @@ def _nearest(strategy: object) -> dict[str, Any] | None:
     parameters = {ours: getattr(strategy, option) for ours, option in options.items()}
     for ours, value in parameters.items():
         with suppress(AttributeError, ValueError):
-            parameters[ours] = value.item()  # of NumPy
+            parameters[ours] = value.item()  # a NumPy scalar becomes a Python number
     if "flower_arithmetic" in STRATEGIES[name].model_fields:
         parameters["flowerArithmetic"] = True
     try:
         STRATEGIES[name].model_validate(parameters)
     except ValidationError as error:
         problem = error.errors()[0]
-        option = f"{options[str(problem['loc'][0])]}={problem['input']!r}"
+        invalid_parameter = str(problem["loc"][0])
+        option = f"{options[invalid_parameter]}={problem['input']!r}"
         raise TrainerError(f"strategy {type(strategy).__name__} has {option}: {problem['msg'].lower()}") from None
-    return {"name": name, **({"parameters": parameters} if parameters else {})}
+    return {"name": name, "parameters": parameters} if parameters else {"name": name}
 
 
 def _check_krum(strategy: object, parameters: Mapping[str, Any], clients: int) -> None:
-    """Refuse numbers that Flower accepts, although its result then means nothing."""
-    fraction, fewest = (getattr(strategy, _option(strategy, name)) for name in ("fraction_train", "min_train_nodes"))
+    """Refuse Krum with too few clients in a round. Flower accepts that, although the result is not robust."""
+    fraction = getattr(strategy, _option(strategy, "fraction_train"))
+    fewest = getattr(strategy, _option(strategy, "min_train_nodes"))
     count = max(int(clients * fraction), fewest)
     subject = f"strategy {type(strategy).__name__}"
     if count < (least := ComparingParameters(byzantine=parameters["byzantine"]).least_updates):

@@ -26,13 +26,20 @@ Kind: TypeAlias = Literal["numbers", "flags", "texts", "lists"]
 PERIOD: Final = 251
 EXAMPLES: Final = (5000, 3, 1700, 40, 900, 260, 3100)
 OUTLIER: Final = -1e5
-"""Factor of the first client's update. Its weight is large, so no mean is near 0, where Adam amplifies rounding."""
+"""The factor that makes the first client's update an outlier.
+
+That client has a large weight, which keeps the mean far from 0, where Adam would amplify rounding errors.
+"""
+_METRIC_LEVELS: Final = (0.99, 0.02, 0.6, 40.0, 0.3, 3.0, 900.0)
+"""The size of each client's metrics."""
 
 
 def update(number: int, position: int, *, has_outlier: bool) -> Values:
     """Return the update of a round's n-th client. Later rounds go back and forth, so that the model stays small."""
-    signs = np.random.default_rng(0).choice([-1.0, 1.0], PERIOD) * (-1) ** ((number - 1) // 2)
-    spread = 0.15 + 0.35 * ((position + number) * 0.618034 % 1)  # distinct, and so are the scores of Krum
+    direction = (-1) ** ((number - 1) // 2)  # reverses every two rounds
+    signs = np.random.default_rng(0).choice([-1.0, 1.0], PERIOD) * direction
+    # Multiples of the golden ratio give each client another spread, so that Krum's scores differ.
+    spread = 0.15 + 0.35 * ((position + number) * 0.618034 % 1)
     values = 0.2 * signs * (1 + spread * np.random.default_rng((number, position)).uniform(-1, 1, PERIOD))
     return np.asarray(values * (OUTLIER if has_outlier and position == 0 else 1), np.float32)
 
@@ -44,8 +51,14 @@ def examples(position: int) -> int:
 
 def metric(kind: Kind, name: str, number: int, position: int) -> Any:
     """Return a metric. Clients lie on both sides of usual thresholds, and the first rounds are the best."""
-    level = (0.99, 0.02, 0.6, 40.0, 0.3, 3.0, 900.0)[position % 7] * random.Random(name).uniform(0.99, 1)  # noqa: S311
-    value = level * (1.0, 0.01, 0.5)[min(max(number - 1, 0), 2)]
+    name_factor = random.Random(name).uniform(0.99, 1)  # noqa: S311
+    level = _METRIC_LEVELS[position % len(_METRIC_LEVELS)] * name_factor
+    if number <= 1:  # the best round if higher is better
+        value = level
+    elif number == 2:  # the best if lower is better
+        value = level * 0.01
+    else:
+        value = level * 0.5
     return {"numbers": value, "flags": position % 2 == 0, "texts": str(position), "lists": [value, 1.0]}[kind]
 
 
@@ -78,7 +91,7 @@ def answering(base: type, known: Mapping[str, Any], answer: Callable[[str], Any]
 def _answering(base: type[Any]) -> type[Any]:
     class Answering(base):  # type: ignore[misc]
         def answer(self, _name: str) -> Any:
-            """Replaced once the record is filled."""
+            """Invent nothing while the record is being filled; `answering` then replaces this method."""
 
         def __contains__(self, name: object) -> bool:
             return self[str(name)] is not None
@@ -107,7 +120,7 @@ class _Updates:
 
 
 class Expectation:
-    """A strategy of fedjob that follows the made-up rounds."""
+    """Computes the models that one of fedjob's strategies makes of the synthetic updates, round after round."""
 
     def __init__(self, spec: Mapping[str, Any]) -> None:
         self._name = spec["name"]
@@ -140,6 +153,7 @@ class Expectation:
             return [strategy.round_factor(number) * strategy.change(mean, self._state)]
         if not isinstance(strategy, Krum):
             return [strategy.combine(updates)]
+        # How often each of the PERIOD values occurs in the whole model, and so counts in a distance.
         repeats = elements // PERIOD + (np.arange(PERIOD) < elements % PERIOD)
         distances = np.array([(np.square(updates - row, dtype=np.float64) * repeats).sum(axis=1) for row in updates])
         changes = []
@@ -151,7 +165,11 @@ class Expectation:
 
 
 def differing(expected: Model, found: Model, roundings: float = 2, step: float = 0, slack: float = 0) -> list[str]:
-    """Return the names of the arrays that are missing, or that differ by more than rounding."""
+    """Return the names of the arrays that are missing, or that differ by more than rounding.
+
+    The tolerance is ``roundings`` errors of float32 at the size of the largest value plus ``step``, one error of the
+    array's own type, and ``slack``.
+    """
     names = []
     for name, array in expected.items():
         other = found.get(name)
@@ -161,8 +179,8 @@ def differing(expected: Model, found: Model, roundings: float = 2, step: float =
             names.append(name)
             continue
         scale = float(np.abs(array[np.isfinite(array)]).max(initial=0)) + step
-        stored = scale * float(np.finfo(other.dtype).eps) if other.dtype.kind in "fc" else 1.0
-        tolerance = roundings * scale * float(np.finfo(np.float32).eps) + stored + slack
+        storage_error = scale * float(np.finfo(other.dtype).eps) if other.dtype.kind in "fc" else 1.0
+        tolerance = roundings * scale * float(np.finfo(np.float32).eps) + storage_error + slack
         if not np.allclose(other, array, rtol=0, atol=tolerance, equal_nan=True):
             names.append(name)
     return names

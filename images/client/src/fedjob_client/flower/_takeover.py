@@ -29,6 +29,7 @@ from fedjob_client.flower._nodes import STRATEGIES_ONLY, Nodes, Refused, without
 SUPERNODES: Final = 10
 """Default number of clients."""
 FLOWERS_START: Final = Strategy.start
+"""Flower's loop over the rounds, before it is patched."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +52,7 @@ class Start:
 
 
 Loop: TypeAlias = Callable[[Start, bool], Any]
-"""Runs the rounds of a `Start` with its ``evaluate_fn``; with ``True`` in Flower's loop instead of the app's own."""
+"""Runs the rounds of a `Start`. If the second argument is true, it uses Flower's loop even if the app has its own."""
 
 
 class _Started(BaseException):
@@ -103,6 +104,7 @@ def run_server(
     app = load_app(reference)
     identify()
     active: list[Start] = []
+    """The start that is running. Calls within it, such as ``super().start()``, are not intercepted."""
 
     def begin(found: Start, loop: Loop) -> Any:
         active.append(found)
@@ -132,7 +134,7 @@ def run_server(
         ):
             patches.enter_context(patch.object(owner, name, replacement))
         patches.enter_context(without_waiting(nodes))
-        app(nodes, Context(0, 0, {}, RecordDict(), dict(run_config)))
+        app(nodes, Context(run_id=0, node_id=0, node_config={}, state=RecordDict(), run_config=dict(run_config)))
     if nodes.refusal:
         raise nodes.refusal
 
@@ -163,23 +165,26 @@ def _call(
     """Convert a call of ``start``; ``None`` for an overridden one that does not name the model and the rounds."""
     bound = signature(method).bind(*args, **named)
     bound.apply_defaults()
-    rest = [name for name, each in bound.signature.parameters.items() if each.kind is Parameter.VAR_KEYWORD]
-    keywords = bound.arguments[rest[0]] if rest else {}
-    arguments = {name: value for name, value in bound.arguments.items() if name not in rest} | keywords
+    parameters = bound.signature.parameters
+    kwargs_name = next((name for name in parameters if parameters[name].kind is Parameter.VAR_KEYWORD), None)
+    keywords = bound.arguments[kwargs_name] if kwargs_name else {}
+    arguments = {name: value for name, value in bound.arguments.items() if name != kwargs_name} | keywords
     if not {"initial_arrays", "num_rounds"} <= arguments.keys():
         return None
     usual = signature(FLOWERS_START).parameters.keys()
 
     def loop(started: Start, is_flowers: bool) -> Any:  # noqa: FBT001 - a Loop
-        changed = {
-            "num_rounds": started.rounds,
-            **({"evaluate_fn": started.evaluate_fn} if started.evaluate_fn else {}),
-        }
+        changed: dict[str, Any] = {"num_rounds": started.rounds}
+        if started.evaluate_fn:
+            changed["evaluate_fn"] = started.evaluate_fn
         if is_flowers:
             known = {name: arguments[name] for name in usual & arguments.keys()}
             return FLOWERS_START(**known | changed | {"self": started.strategy, "grid": nodes})
         for name, value in changed.items():
-            (keywords if name in keywords else bound.arguments)[name] = value
+            if name in keywords:
+                keywords[name] = value
+            else:
+                bound.arguments[name] = value
         return method(*bound.args, **bound.kwargs)
 
     started = Start(
@@ -190,12 +195,14 @@ def _call(
         evaluate_config=arguments.get("evaluate_config") or {},
         evaluate_fn=arguments.get("evaluate_fn"),
         timeout=arguments.get("timeout", 3600),
-        extra={name: value for name, value in arguments.items() if name not in usual and not _is_rest(bound, name)},
+        extra={
+            name: value for name, value in arguments.items() if name not in usual and not _is_star_args(bound, name)
+        },
     )
     return started, loop
 
 
-def _is_rest(bound: Any, name: str) -> bool:
+def _is_star_args(bound: Any, name: str) -> bool:
     parameter = bound.signature.parameters.get(name)
     return parameter is not None and parameter.kind is Parameter.VAR_POSITIONAL
 
@@ -212,7 +219,10 @@ def _legacy_call(components: Mapping[str, Any], nodes: Nodes) -> tuple[Start, Lo
 
     def evaluate(round_number: int, arrays: ArrayRecord) -> Mapping[str, Any] | None:
         result = strategy.evaluate(round_number, ndarrays_to_parameters(arrays.to_numpy_ndarrays()))
-        return result and {"loss": result[0], **result[1]}
+        if not result:
+            return None
+        loss, metrics = result[:2]
+        return {"loss": loss, **metrics}
 
     def loop(started: Start, is_flowers: bool) -> None:  # noqa: FBT001 - a Loop
         chosen = Server(client_manager=manager, strategy=strategy) if is_flowers else server

@@ -20,7 +20,10 @@ from fedjob_client.torch._tensor_roles import Fate, is_adapter
 from fedjob_protocol._codes.errors import shortened
 
 NEGLIGIBLE: Final = 0.01
-"""Difference in a row, relative to a typical row. By default, transformers gives new tokens the mean and tiny noise."""
+"""Rows that differ by less than this share of the mean row's norm count as equal.
+
+By default, transformers gives new tokens the mean embedding plus tiny noise, which does no harm.
+"""
 ROWS_AT_ONCE: Final = 1024
 MAX_NAMED: Final = 4
 
@@ -30,24 +33,28 @@ _log = logging.getLogger(__name__)
 def check_loadable(trainer: Any) -> None:
     """Raise `TrainerError` if the adapter of a `TorchTrainer` needs random values that neither it nor its base has.
 
-    A base that is random as a whole has no files that could be mistaken for it; it follows from the job's seed.
+    A base that is entirely random is accepted: it follows from the job's seed, and nobody would load it from files.
     """
     if trainer.shared != "trainable" or not is_adapter(trainer.model):
         return
-    carried = {name for item in trainer.describe_tensors().constants for name in item.names}
+    saved_constants = {name for item in trainer.describe_tensors().constants for name in item.names}
     parameters = dict(trainer.model.named_parameters(remove_duplicate=False))
-    frozen = {
-        entry.key: parameters[entry.key]
-        for entry in trainer._fedjob_fates  # noqa: SLF001 - not for subclasses
-        if entry.fate is Fate.CONSTANT and is_readable(parameters.get(entry.key)) and entry.name not in carried
-        if ".original_module." not in entry.key  # modules_to_save has replaced it
-    }
+    frozen = {}
+    for entry in trainer._fedjob_fates:  # noqa: SLF001 - not for subclasses
+        if entry.fate is not Fate.CONSTANT or not is_readable(parameters.get(entry.key)):
+            continue
+        is_replaced = ".original_module." in entry.key  # by a trained copy, with PEFT's modules_to_save
+        if entry.name not in saved_constants and not is_replaced:
+            frozen[entry.key] = parameters[entry.key]
     if not _may_be_mixed(trainer.model.get_base_model(), frozen):
         return
     drawn = _drawn_anew(trainer)
     random = [key for key, value in frozen.items() if key in drawn and _differs(trainer.model, key, value, drawn[key])]
-    if random and any(value.ndim > 1 and key not in random for key, value in frozen.items()):
-        patterns = ", ".join(json.dumps(key) for key in random[:MAX_NAMED]) + ", ..." * (len(random) > MAX_NAMED)
+    has_pretrained_matrix = any(value.ndim > 1 and key not in random for key, value in frozen.items())
+    if random and has_pretrained_matrix:
+        patterns = ", ".join(json.dumps(key) for key in random[:MAX_NAMED])
+        if len(random) > MAX_NAMED:
+            patterns += ", ..."
         raise TrainerError(
             f"make_model gives the frozen {shortened(random, MAX_NAMED)} random values, as new tokens' embeddings "
             "have. The adapter would lack them, and give other results when it is loaded. Train them with PEFT's "
@@ -57,22 +64,22 @@ def check_loadable(trainer: Any) -> None:
 
 
 def _may_be_mixed(base: Any, frozen: Mapping[str, Any]) -> bool:
-    """Return false if transformers has made all frozen weights in one way. That spares loading a large base twice."""
+    """Return whether the base may have both pretrained and random weights. If not, it need not be loaded twice."""
     source = getattr(base, "name_or_path", None)
     config = getattr(base, "config", None)
-    if source is None or config is None:
+    if source is None or config is None:  # not a model of transformers
         return True
-    if not source:
+    if not source:  # created from a configuration, so all weights are random
         return False
     if not all(getattr(value, "_is_hf_initialized", False) and not _was_written(value) for value in frozen.values()):
         return True
     try:
         saved = type(config).from_pretrained(source, local_files_only=True)
-        sizes = {getattr(each.get_text_config(), "vocab_size", None) for each in (config, saved)}
+        vocabulary_sizes = {getattr(version.get_text_config(), "vocab_size", None) for version in (config, saved)}
     except Exception as error:  # noqa: BLE001 - the comparison of two modules decides instead
         _log.debug("cannot read the configuration of %s: %s", source, error)
         return True
-    return len(sizes) > 1
+    return len(vocabulary_sizes) > 1
 
 
 def _was_written(value: Any) -> bool:
@@ -86,13 +93,18 @@ def _drawn_anew(trainer: Any) -> dict[str, Any]:
         return dict(trainer.make_model().named_parameters(remove_duplicate=False))
 
 
-def _differs(model: Any, key: str, own: Any, other: Any) -> bool:
-    if own.shape != other.shape or not own.numel() or not is_readable(other):  # the constructor has changed it
+def _differs(model: Any, key: str, value: Any, redrawn: Any) -> bool:
+    """Return whether any row of a parameter is noticeably different when it is created with another seed."""
+    if value.shape != redrawn.shape:  # the trainer's constructor has changed it
         return False
-    rows = [value.detach().reshape(len(value) if value.ndim > 1 else 1, -1) for value in (own, other)]
+    if not value.numel() or not is_readable(redrawn):
+        return False
+    row_count = len(value) if value.ndim > 1 else 1
+    rows = value.detach().reshape(row_count, -1)
+    redrawn_rows = redrawn.detach().reshape(row_count, -1)
     lengths = []
     distances = []
-    for first, second in zip(*(value.split(ROWS_AT_ONCE) for value in rows), strict=True):
+    for first, second in zip(rows.split(ROWS_AT_ONCE), redrawn_rows.split(ROWS_AT_ONCE), strict=True):
         block = first.cpu().float()
         lengths.append(block.norm(dim=1))
         distances.append((block - second.to(first.dtype).cpu().float()).norm(dim=1))

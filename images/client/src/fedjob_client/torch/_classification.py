@@ -18,7 +18,10 @@ _log = logging.getLogger(__name__)
 
 
 def default_loss(outputs: Any, targets: Any) -> Any:
-    """Return the cross-entropy; raise `TrainerError` for one logit, whose labels PyTorch would take for shares."""
+    """Return the cross-entropy; raise `TrainerError` for one logit per example with float labels.
+
+    PyTorch would silently take such labels for class probabilities.
+    """
     has_one_logit = outputs.ndim == 1 or outputs.shape[1:2] == (1,)
     if has_one_logit and targets.is_floating_point():
         raise TrainerError(
@@ -45,8 +48,9 @@ def default_probabilities(logits: Any, examples: int, *, has_own_loss: bool) -> 
     """Return the softmax over the classes; raise `TrainerError` if there is no telling where they are."""
     axis = 1 if logits.ndim > 1 and not has_own_loss else -1
     has_one_logit = logits.numel() == examples or logits.shape[axis] == 1
-    is_image = logits.ndim > 3  # only the loss knows whether its classes come first or last
-    if examples and (has_one_logit or (is_image and has_own_loss)):
+    is_image = logits.ndim > 3
+    is_ambiguous = is_image and has_own_loss  # only the user's loss knows whether the classes come first or last
+    if examples and (has_one_logit or is_ambiguous):
         raise TrainerError(
             f"predict: the module's outputs of the shape {tuple(logits.shape)} have no known axis of classes; write "
             "the method outputs(self, inputs), which returns the probabilities"
@@ -77,7 +81,7 @@ def _squeezed(shape: Sequence[int]) -> list[int]:
     return [size for size in shape if size != 1]
 
 
-@cache
+@cache  # warns only once
 def _warn_of_no_accuracy() -> None:
     _log.warning(
         "reporting no accuracy: the outputs do not have two or more classes for each target; write the method "

@@ -17,24 +17,27 @@ from fedjob_client.torch._tensors import fingerprint, tensors_of
 
 def write_marks(model: Any) -> dict[str, object]:
     """Return a value for each tensor that changes with a write, also with one that loads equal weights."""
-    return {
-        name: (fingerprint(value), None if value.is_inference() else value._version)  # noqa: SLF001 - has no public name
-        for name, value in tensors_of(model).items()
-        if not torch.nn.parameter.is_lazy(value)
-    }
+    marks: dict[str, object] = {}
+    for name, value in tensors_of(model).items():
+        if not torch.nn.parameter.is_lazy(value):
+            # PyTorch counts the writes to each tensor, unless it was created in inference mode.
+            write_count = None if value.is_inference() else value._version  # noqa: SLF001 - has no public name
+            marks[name] = (fingerprint(value), write_count)
+    return marks
 
 
 @contextmanager
 def attributes_restored(trainer: object) -> Iterator[None]:
-    """Run ``make_model`` again as if for the first time, and undo its assignments to the trainer.
+    """Let a block call ``make_model`` as if for the first time, and then undo its assignments to the trainer.
 
-    It may keep layers or an optimizer of the module that it creates.
+    Otherwise, attributes that ``make_model`` sets, such as a layer or an optimizer, would refer to the second module.
     """
     attributes = vars(trainer)
     before = dict(attributes)
+    # The block gets copies of the containers, since it may add to them.
     attributes.update({name: value.copy() for name, value in before.items() if type(value) in (dict, list, set)})
     try:
-        with numbered_anew():
+        with numbered_anew():  # Keras would otherwise continue the numbers in the names of its layers
             yield
     finally:
         attributes.clear()

@@ -22,38 +22,45 @@ class CorrectedSteps:
     def __init__(self, correction: Mapping[str, Any], shared: Mapping[str, Any]) -> None:
         self._shared = shared
         self.parameters = set(shared.values())
-        self._arrays = {item: correction[name] for name, item in shared.items() if name in correction}
-        self._terms: dict[Any, Any] = {}
+        self._unconverted = {parameter: correction[name] for name, parameter in shared.items() if name in correction}
+        self._corrections: dict[Any, Any] = {}
+        """By parameter. An array is converted at its first step, when the parameter's device is known."""
         self._sizes: defaultdict[Any, dict[int, StepSize]] = defaultdict(dict)
         """By parameter and optimizer."""
 
-    def before_step(self, optimizer: Any, group: Mapping[str, Any], item: Any, factor: Any) -> None:
-        """Add ``factor`` times its correction to a parameter's gradient, and count the step."""
-        if unwrap(type(optimizer).step) is not unwrap(torch.optim.SGD.step):
+    def before_step(self, optimizer: Any, group: Mapping[str, Any], parameter: Any, factor: Any) -> None:
+        """Add its correction to a parameter's gradient, and count the step.
+
+        ``factor`` is the scale that the gradient has at this point, as under mixed precision.
+        """
+        is_sgd = unwrap(type(optimizer).step) is unwrap(torch.optim.SGD.step)  # PyTorch wraps each class's method
+        if not is_sgd:
             problem = f"{type(optimizer).__name__} steps the model"
             raise needs_sgd(problem, "use torch.optim.SGD (spec.training.optimizer.name: SGD)")
         # SGD would skip a parameter that the batch did not use, but the correction applies in every step.
-        item.grad = torch.zeros_like(item) if item.grad is None else item.grad.to_dense()
-        if item in self._arrays:
-            self._terms[item] = from_array(self._arrays.pop(item), item).to(item.device)
-        if item in self._terms:
-            item.grad.add_(self._terms[item] * factor)
-        self._count(optimizer, group, item)
+        parameter.grad = torch.zeros_like(parameter) if parameter.grad is None else parameter.grad.to_dense()
+        if parameter in self._unconverted:
+            self._corrections[parameter] = from_array(self._unconverted.pop(parameter), parameter).to(parameter.device)
+        if parameter in self._corrections:
+            parameter.grad.add_(self._corrections[parameter] * factor)
+        self._count(optimizer, group, parameter)
 
     def sizes(self) -> dict[str, float]:
         """Return `Update.step_sizes`; raise `TrainerError` if there was no step."""
         if not self._sizes:
             raise needs_sgd("no optimizer stepped the shared parameters of self.model", "use torch.optim.SGD in fit")
-        stepped = {name: self._sizes[item] for name, item in self._shared.items() if item in self._sizes}
+        stepped = {name: self._sizes[parameter] for name, parameter in self._shared.items() if parameter in self._sizes}
         return {name: sum(size.distance for size in sizes.values()) for name, sizes in stepped.items()}
 
-    def _count(self, optimizer: Any, group: Mapping[str, Any], item: Any) -> None:
-        has_momentum = optimizer.state.get(item, {}).get("momentum_buffer") is not None
-        if has_momentum and item not in self._sizes:
+    def _count(self, optimizer: Any, group: Mapping[str, Any], parameter: Any) -> None:
+        has_momentum = optimizer.state.get(parameter, {}).get("momentum_buffer") is not None
+        is_first_step = parameter not in self._sizes
+        if has_momentum and is_first_step:
             remedy = "call optimizer.state.clear() at the start of fit"
             raise needs_sgd("the optimizer has kept its momentum from an earlier round", remedy)
-        size = self._sizes[item].setdefault(id(optimizer), StepSize())
+        size = self._sizes[parameter].setdefault(id(optimizer), StepSize())
         if not has_momentum:
             size.velocity = None
-        if not getattr(optimizer, "found_inf", False):  # GradScaler makes a fused optimizer skip this step
+        is_skipped = getattr(optimizer, "found_inf", False)  # GradScaler tells a fused optimizer of an overflow
+        if not is_skipped:
             size.step(float(group["lr"]), group["momentum"], group["dampening"], nesterov=group["nesterov"])

@@ -15,9 +15,9 @@ from torch.utils.data import DataLoader, TensorDataset, default_collate
 from fedjob_client.errors import TrainerError
 
 MAX_FIELDS: Final = 4
-"""A batch that is a list of more tensors may have one for each example, instead of ``x, y, mask``."""
+"""A list of up to so many tensors is taken for fields such as ``x, y, mask``; a longer one may have one per example."""
 SEQUENCE_AXES: Final = 3
-"""Time, examples and features. Axis 1 of an image has its channels."""
+"""A tensor with up to so many axes may be ``(time, examples, features)``. With more, axis 1 is an image's channels."""
 _REMEDY: Final = "write the method count(self, batch), which returns the number of examples in a batch"
 
 
@@ -33,8 +33,8 @@ def default_count(batch: Any) -> int:
 
 def with_checked_counts(loader: Iterable[Any], trainer: Any, batch_size: int) -> Iterable[Any]:
     """Return a loader that raises `TrainerError` at a batch which the default ``count`` would get wrong."""
-    is_declared = trainer._fedjob_has_own("count") or "count" in vars(trainer)  # noqa: SLF001 - a part of the trainer
-    if is_declared or _stacks_rows(loader):
+    has_custom_count = trainer._fedjob_has_own("count") or "count" in vars(trainer)  # noqa: SLF001 - a part of the trainer
+    if has_custom_count or _stacks_rows(loader):
         return loader
     return _CheckedLoader(loader, batch_size)
 
@@ -60,11 +60,17 @@ class _CheckedLoader:
         """Compare the first batch of a loader that tells no sizes. Its last tensor usually has the labels."""
         for number, batch in enumerate(self._loader):
             if number == 0:
-                lengths = [len(tensor) for tensor in _tensors(batch)]
-                has_full_labels = lengths[-1:] == [self._batch_size]
-                if has_full_labels and lengths[0] != self._batch_size and lengths[0] not in lengths[1:]:
-                    raise _miscounted(batch, f"its last one has that of the batch size, {self._batch_size}")
+                self._check_against_labels(batch)
             yield batch
+
+    def _check_against_labels(self, batch: Any) -> None:
+        """Raise if the last tensor has the length of the batch size, and the first has one that no other has."""
+        lengths = [len(tensor) for tensor in _tensors(batch)]
+        if not lengths or lengths[-1] != self._batch_size:
+            return
+        first, *others = lengths
+        if first != self._batch_size and first not in others:
+            raise _miscounted(batch, f"its last one has that of the batch size, {self._batch_size}")
 
 
 def _miscounted(batch: Any, evidence: str) -> TrainerError:
@@ -72,6 +78,7 @@ def _miscounted(batch: Any, evidence: str) -> TrainerError:
 
 
 def _stacks_rows(loader: Any) -> bool:
+    """Return whether a loader only stacks the rows of tensors, so that the default count is certainly right."""
     if type(loader) is not DataLoader:
         return False
     return type(loader.dataset) is TensorDataset and loader.collate_fn is default_collate
@@ -89,7 +96,7 @@ def _is_restacked(batch: Any, drawn: int) -> bool:
     All tensors then have one length, and the drawn examples show neither on axis 1 nor as the items of a list.
     """
     tensors = list(_tensors(batch))
-    if not tensors:
+    if not tensors:  # texts, of which some may have been dropped
         return default_count(batch) < drawn
     if not all(isinstance(tensor, torch.Tensor | np.ndarray) for tensor in tensors):
         return False
@@ -98,6 +105,7 @@ def _is_restacked(batch: Any, drawn: int) -> bool:
     may_be_sequences = any(tensor.ndim <= SEQUENCE_AXES for tensor in tensors)
     if may_be_sequences and all(tensor.shape[1:2] == (drawn,) for tensor in tensors):
         return False
+    # In a list with one item for each drawn example, the first tensor is a single example, not the batch.
     for items in _lists(batch):
         holds_first = next(_tensors(items), None) is tensors[0]
         are_fields = items is batch and len(items) <= MAX_FIELDS and any(item is tensors[0] for item in items)

@@ -15,7 +15,7 @@ def reproducible() -> Any:
     """Make PyTorch use deterministic algorithms, and warn if there is none."""
     os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # read when cuBLAS is first used
     before = torch.get_deterministic_debug_mode()
-    torch.set_deterministic_debug_mode("warn")  # use_deterministic_algorithms imports for seconds
+    torch.set_deterministic_debug_mode("warn")  # like use_deterministic_algorithms, whose imports take seconds
     try:
         yield
     finally:

@@ -20,7 +20,7 @@ from fedjob_protocol._runtime.gpus import gpus_of_slot
 from fedjob_protocol.config import Device
 
 ELSEWHERE: Final = "other processes"
-"""Among the devices of a step if it is part of a distributed training."""
+"""`devices_of_steps` reports this as a device if a step is part of a distributed training."""
 
 _log = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ def check_torch_gpu(device: Any = "cuda") -> None:
     """Raise `GpuUnavailableError` unless PyTorch can compute on a GPU."""
     name = f"PyTorch {torch.__version__}"
     if not torch.cuda.is_available():
-        ask_driver()  # only for the cause: builds for AMD work without NVIDIA's driver
+        ask_driver()  # raises a more precise error; not called earlier, since builds for AMD need no NVIDIA driver
         if torch.version.cuda:
             check_driver_for(name, torch.version.cuda)
         raise GpuUnavailableError(f"there is a GPU, but {name} finds none that it can use: install its CUDA build")
@@ -45,7 +45,7 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
     """Return PyTorch's device, and the reason if ``Auto`` gives the CPU.
 
     Args:
-        device: The manifest's.
+        device: The manifest's setting.
         slot: Returns the index of this process among those that share the GPUs. Called only with several GPUs.
 
     Raises:
@@ -54,8 +54,10 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
     if device is Device.CPU:
         return torch.device("cpu"), None
     chosen = torch.device("cuda")
-    if torch.cuda.is_available() and torch.cuda.device_count() > 1 and (place := slot()) is not None:
-        chosen = torch.device("cuda", gpus_of_slot(_names(), place, 1)[0])
+    has_several_gpus = torch.cuda.is_available() and torch.cuda.device_count() > 1
+    if has_several_gpus and (place := slot()) is not None:
+        ordinals = gpus_of_slot(_gpu_names(), place, 1)
+        chosen = torch.device("cuda", ordinals[0])
     try:
         check_torch_gpu(chosen)
     except GpuUnavailableError as error:
@@ -69,28 +71,32 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
 
 
 def rank_devices(first: Any) -> list[Any]:
-    """Return a device for each of the client's ``gpus`` that it has. Without any, the CPU stands in for all."""
+    """Return the devices of a client that trains on several ``gpus``, where ``first`` is the trainer's own.
+
+    There are fewer if the machine lacks some. On the CPU, that device is repeated for each requested GPU.
+    """
     if first.type != "cuda" or requested_gpus() == 1:
         return [first] * requested_gpus()
     if (slot := gpu_slot()) is not None and first.index is not None:
-        ordinals = gpus_of_slot(_names(), slot, requested_gpus())
+        ordinals = gpus_of_slot(_gpu_names(), slot, requested_gpus())
     else:
         ordinals = [*range(min(requested_gpus(), torch.cuda.device_count()))]
     return [torch.device("cuda", ordinal) for ordinal in ordinals]
 
 
-def _names() -> list[str]:
+def _gpu_names() -> list[str]:
     return [torch.cuda.get_device_name(ordinal) for ordinal in range(torch.cuda.device_count())]
 
 
 @cache
 def _load_stored_tensors_to(ordinal: int) -> None:
-    """PyTorch restores tensors where they were, but a client may have stored its state with another slot."""
+    """Make ``torch.load`` put GPU tensors on this GPU. Before a restart, the client may have stored them on another."""
 
     def restore(storage: Any, location: str) -> Any:
         return storage.cuda(ordinal) if location.startswith("cuda") else None
 
-    torch.serialization.register_package(19, lambda _: None, restore)  # before CUDA's own, at 20
+    priority = 19  # PyTorch tries lower numbers first, and its own handler for CUDA has 20
+    torch.serialization.register_package(priority, lambda _: None, restore)
 
 
 @contextmanager
@@ -120,9 +126,16 @@ def without_tf32() -> Iterator[None]:
     cudnn = torch.backends.cudnn
     matmul = torch.backends.cuda.matmul
     # From 2.9 on, reading allow_tf32 fails once anyone has set fp32_precision.
-    is_new = hasattr(cudnn, "conv")
-    name, exact = ("fp32_precision", "ieee") if is_new else ("allow_tf32", False)
-    before = [(owner, getattr(owner, name)) for owner in (cudnn.conv if is_new else cudnn, matmul)]
+    exact: str | bool
+    if hasattr(cudnn, "conv"):
+        owners = (cudnn.conv, matmul)
+        name = "fp32_precision"
+        exact = "ieee"
+    else:
+        owners = (cudnn, matmul)
+        name = "allow_tf32"
+        exact = False
+    before = [(owner, getattr(owner, name)) for owner in owners]
     try:
         for owner, _ in before:
             setattr(owner, name, exact)

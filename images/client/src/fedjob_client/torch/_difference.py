@@ -18,7 +18,7 @@ from fedjob_protocol._runtime.heap import make_room
 class TensorSnapshot:
     """A module's tensors before a training, just after ``params`` were loaded into them.
 
-    A tensor is copied only if no read-only array tells its values.
+    A tensor is copied unless a read-only array in ``params`` has the same values.
     """
 
     def __init__(self, tensors: Mapping[str, Any], params: Params) -> None:
@@ -26,10 +26,14 @@ class TensorSnapshot:
         self._shapes = _shapes(tensors)
         self._copies: Params = {}
         self._types: dict[str, Any] = {}
+        """For each tensor that was not copied, the type to which loading has rounded its array."""
         for name, value in tensors.items():
-            if name in params and not (value.is_floating_point() or value.is_complex()):
-                self._copies[name] = params[name]  # not the rounded mean, so that the next model is a mean of integers
-            elif name in params and _is_loaded(value, params[name]):
+            is_integral = not (value.is_floating_point() or value.is_complex())
+            if name in params and is_integral:
+                # Loading has rounded the job's value, say 2.5 to 2. Subtracting the unrounded one makes the next
+                # model the mean of the clients' integers.
+                self._copies[name] = params[name]
+            elif name in params and _equals_read_only_array(value, params[name]):
                 self._types[name] = value.dtype
             else:
                 self._copies[name] = to_array(value)
@@ -42,14 +46,16 @@ class TensorSnapshot:
         """
         problem = "the training resized a tensor; give it its final shape in make_model"
         check_shapes(_shapes(tensors), self._shapes, problem)
-        make_room(sum(array.nbytes for array in self._params.values()))
+        make_room(sum(array.nbytes for array in self._params.values()))  # releases freed memory before a large update
         others = (name for name in tensors if name not in self._params)
-        lost = [name for name in others if (_values(tensors[name]) != self._copies[name]).any()]
-        return {name: _values(tensors[name]) - self._before(name) for name in self._params}, lost
+        changed_others = [name for name in others if (_values(tensors[name]) != self._copies[name]).any()]
+        differences = {name: _values(tensors[name]) - self._before(name) for name in self._params}
+        return differences, changed_others
 
     def _before(self, name: str) -> Array:
         if name in self._types:
-            return _values(_borrowed(self._params[name]).to(self._types[name]))
+            downloaded = _borrowed(self._params[name])  # as a tensor, without a copy
+            return _values(downloaded.to(self._types[name]))
         return self._copies.pop(name)
 
 
@@ -57,9 +63,13 @@ def _shapes(tensors: Mapping[str, Any]) -> dict[str, SimpleNamespace]:
     return {name: SimpleNamespace(shape=tuple(stored_view(value).shape)) for name, value in tensors.items()}
 
 
-def _is_loaded(value: Any, array: Array) -> bool:
-    """Return whether a tensor has the values of an array that cannot change. Tied tensors may have those of another."""
-    if array.flags.writeable or not value.is_floating_point() or value.element_size() == 1:
+def _equals_read_only_array(value: Any, array: Array) -> bool:
+    """Return whether a tensor has the values of an array that cannot change.
+
+    They have to be compared: a tied tensor is loaded under several names, and keeps the last array.
+    """
+    is_usual_float = value.is_floating_point() and value.element_size() > 1  # not float8
+    if array.flags.writeable or not is_usual_float:
         return False
     return bool(torch.equal(value, _borrowed(array).to(value.dtype).to(value.device)))
 

@@ -3,6 +3,8 @@
 When only a part of a model is trained, each client loads the frozen rest, the *base*, by itself. Averaging makes no
 sense if the bases differ, but a checksum would also differ between float32 and bfloat16. A *sketch* is a short vector
 of sums of the weights with random signs: nearly equal weights give nearly equal sketches.
+
+An `Entry` gives the role, or `Fate`, of one tensor: ``CONSTANT`` if it is frozen, ``LOCAL`` if it stays at its client.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,7 +31,9 @@ def base_parameters(model: Any, entries: Sequence[Entry]) -> Iterator[tuple[str,
     Buffers and other vectors, such as a site's means or class weights, may rightly differ between sites.
     """
     constant = {entry.key for entry in entries if entry.fate is Fate.CONSTANT and not entry.is_buffer}
-    for key, value in model.named_parameters() if constant else ():
+    if not constant:
+        return
+    for key, value in model.named_parameters():
         if key in constant and (_is_matrix(value) or _belongs_to_layer(model, key)):
             yield key, value
 
@@ -60,7 +64,9 @@ def sketch_of(model: Any, entries: Sequence[Entry]) -> FrozenSketch | None:
 def has_personal_output(model: Any, entries: Sequence[Entry]) -> bool:
     """Return whether the last layer stays at the client, which may then have classes of its own."""
     matrices = [key for key, value in model.named_parameters() if value.ndim > 1]
-    return any(entry.fate is Fate.LOCAL and [entry.key] == matrices[-1:] for entry in entries)
+    if not matrices:
+        return False
+    return any(entry.fate is Fate.LOCAL and entry.key == matrices[-1] for entry in entries)
 
 
 def _is_matrix(value: Any) -> bool:
@@ -68,25 +74,31 @@ def _is_matrix(value: Any) -> bool:
 
 
 def _belongs_to_layer(model: Any, key: str) -> bool:
+    """Return whether a vector is the weight or bias of a layer, as opposed to a site's own data in a parameter."""
     path, _, name = key.rpartition(".")
     layer = model.get_submodule(path)
     kind = type(layer)
     is_known = kind.__module__.startswith(("torch.nn.", "transformers.", "timm."))
-    return (is_known and "Loss" not in kind.__name__ and name in ("weight", "bias")) or (
-        name == "bias" and any(map(_is_matrix, layer.parameters(recurse=False)))
-    )
+    is_library_layer = is_known and "Loss" not in kind.__name__
+    if is_library_layer and name in ("weight", "bias"):
+        return True
+    return name == "bias" and any(map(_is_matrix, layer.parameters(recurse=False)))
 
 
 def _sums(value: Any, position: int) -> Any:
-    """Return the sketch of one tensor: of its direction, plus the logarithm of its length."""
+    """Return the sketch of one tensor ``w``: that of ``w / |w|``, plus a fixed unit vector times ``log |w|``.
+
+    So all tensors count alike, whatever their size, and a scaled copy still differs.
+    """
     sums = np.zeros(SKETCH_SIZE)
     squares = 0.0
     flat = value.reshape(-1)
     signs = _block_signs().to(value.device)
     for start in range(0, len(flat), BLOCK):
         # A matrix product would be faster, but its precision is a setting of the trainer.
-        block = flat[start : start + BLOCK].float().nan_to_num(0.0, 0.0, 0.0)
-        block = torch.nn.functional.pad(block, (0, -len(block) % SKETCH_SIZE))
+        block = flat[start : start + BLOCK].float().nan_to_num(nan=0.0, posinf=0.0, neginf=0.0)
+        padding = -len(block) % SKETCH_SIZE  # up to the next multiple
+        block = torch.nn.functional.pad(block, (0, padding))
         squares += float(block.square().sum())
         part = (block * signs[: len(block)]).view(-1, SKETCH_SIZE).sum(0).cpu().numpy()
         sums += part * _signs(f"{position}/{start}", SKETCH_SIZE)
@@ -101,6 +113,6 @@ def _block_signs() -> Any:
 
 
 def _signs(label: str, count: int) -> Any:
-    """Return signs that no version or state of a random generator changes."""
+    """Return values of 1 and -1 from a hash of the label, so that they are the same in every version of NumPy."""
     bits = np.unpackbits(np.frombuffer(shake_128(label.encode()).digest(count // 8), np.uint8))
     return bits.astype(np.float32) * 2 - 1

@@ -27,6 +27,7 @@ class Means:
         self.count = 0
         self._sums: defaultdict[str, Any] = defaultdict(float)
         self._others: dict[str, Any] = {}
+        """The latest value of each metric that is not a single number."""
 
     def add(self, means: Mapping[str, Any], count: int) -> None:
         """Add the means of a batch with ``count`` examples."""
@@ -56,26 +57,30 @@ class Loop:
         """With Float16: copies of the batches since the last step, since ``forward`` may change them."""
 
     def epoch(self, loader: Iterable[Any]) -> tuple[Means, int]:
-        """Return the metrics of an epoch, and the number of rows that it has left out. The last step ends it."""
+        """Train until the loader or the allowed steps end. Return the metrics, and the number of skipped rows."""
         self._trainer.model.train()
         sums = Means()
         skipped = 0
         for batch in loader:
             if self._stepper.may_overflow:
                 self._repeatable.append(_backup(batch))
-            if self._train(batch, sums):
+            has_trained = self._train(batch, sums)
+            if has_trained:
                 self._repeat_overflowed_step()
                 if self._stepper.is_done:
                     break
-                continue
-            if skipped:
+            elif skipped:  # one such batch is the remainder of an epoch, but a second means too small a batch size
                 raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
-            skipped = 1
+            else:
+                skipped = 1
         self._end_epoch(sums)
         return sums, skipped
 
     def _repeat_overflowed_step(self) -> None:
-        """Take a step again with ever lower scales. Metrics and buffers have counted its batches already."""
+        """Repeat a step, with a lower loss scale each time, until its gradients do not overflow.
+
+        Metrics and buffers have counted its batches already, so a repetition changes neither.
+        """
         while self._stepper.has_overflowed:
             with values_restored(self._trainer.model.buffers()):
                 for batch in self._repeatable:
@@ -92,7 +97,7 @@ class Loop:
         with self._stepper.batch():
             result = _single_rows.unless_refused(trainer.model, forward) if rows == 1 else forward()
             loss: Any = None if result is None else trainer.loss(*result)
-        if result is None:
+        if result is None:  # BatchNorm has refused the single row
             return False
         outputs, targets = result
         self._stepper.backward(loss, rows)
@@ -100,7 +105,8 @@ class Loop:
             sums.add({"loss": loss.detach(), **trainer.metrics(outputs.detach(), targets)}, rows)
         return True
 
-    def _end_epoch(self, sums: Means) -> None:  # noqa: ARG002 - several ranks add theirs
+    def _end_epoch(self, sums: Means) -> None:  # noqa: ARG002 - the subclass adds the metrics of other GPUs
+        """Take a step with any gradients that are still accumulated."""
         self._stepper.step()
         self._repeat_overflowed_step()
 
@@ -142,5 +148,6 @@ def values_restored(tensors: Iterable[Any]) -> Iterator[None]:
         yield
     finally:
         for tensor, values in saved:
-            if 0 not in tensor.stride():  # an expanded tensor cannot be written
+            is_expanded = 0 in tensor.stride()  # its elements share memory, so it cannot be written
+            if not is_expanded:
                 tensor.copy_(values)

@@ -16,21 +16,24 @@ _OWN_LOADER = "write make_loader, and read each example of self.data.train.x and
 
 
 class Pictures(torch.utils.data.Dataset[tuple[Any, Any]]):  # type: ignore[misc,unused-ignore]
-    """Channels first and from 0 to 1, as torchvision's ``ToTensor`` gives them. Each is read when it is used."""
+    """Images with their channels first and values from 0 to 1, as from torchvision's ``ToTensor``, read on demand."""
 
     def __init__(self, examples: LazyExamples, y: Any) -> None:
         self._examples = examples
         self._y = y
         self._size = None
+        """The size of the first image that was read, which all others need to have."""
 
     def __len__(self) -> int:
         return len(self._y)
 
     def __getitem__(self, at: int) -> tuple[Any, Any]:
         picture = self._examples[at]
-        if isinstance(picture, str | tuple | list):
+        if isinstance(picture, str | tuple | list):  # an example of the data set texts
             raise TrainerError(f"the default make_loader has no tokenizer for texts; {_OWN_LOADER}")
         self._size = self._size or picture.size
         if picture.size != self._size:
             raise TrainerError(f"the pictures differ in size; to resize them, {_OWN_LOADER}")
-        return torch.from_numpy(np.array(picture)).permute(2, 0, 1).contiguous() / 255, self._y[at]
+        channels_last = torch.from_numpy(np.array(picture))
+        channels_first = channels_last.permute(2, 0, 1).contiguous()
+        return channels_first / 255, self._y[at]

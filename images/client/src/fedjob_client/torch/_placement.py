@@ -21,37 +21,44 @@ _OWN_CHOICE: Final = re.compile(
     r"""cuda:|["']cuda["']\s*,\s*(index\s*=\s*)?\d|\.cuda\(\s*(device\s*=\s*)?\d|\.(to|device)\(\s*\d|device\s*=\s*\d"""
     r"|set_device|device_count|device_map|DataParallel|VISIBLE_DEVICES"
 )
+"""Code that picks a GPU, such as ``"cuda:1"``, ``device("cuda", 1)``, ``.cuda(1)``, ``.to(1)`` or ``device=1``."""
 _PLACING_LIBRARY: Final = re.compile(r"\b(lightning|pytorch_lightning|accelerate|transformers|trl|ultralytics)\b")
-"""Their loops move a module to the first GPU."""
+"""Libraries whose training loops move a module to the first GPU."""
 
 
 def chooses_gpus(kind: type, *, has_own_loop: bool) -> bool:
-    """Return whether the source of a trainer's class may name GPUs itself, which it would mix up with another one."""
+    """Return whether a trainer's class may pick GPUs itself. That is assumed if its source cannot be read."""
     source = _source_of(kind)
-    return source is None or bool(_OWN_CHOICE.search(source) or (has_own_loop and _PLACING_LIBRARY.search(source)))
+    if source is None or _OWN_CHOICE.search(source):
+        return True
+    return has_own_loop and bool(_PLACING_LIBRARY.search(source))
 
 
 @cache
 def _source_of(kind: type) -> str | None:
-    """Return the imported modules of a class's packages, and those beside them; ``None`` if one cannot be read."""
-    packages = {each.__module__.partition(".")[0] for each in kind.__mro__}
+    """Return the text of all imported modules of a class's packages; ``None`` if one cannot be read.
+
+    For a package that is not installed, the other modules in its folder count too, since they are the user's.
+    """
+    packages = {base.__module__.partition(".")[0] for base in kind.__mro__}
     packages -= {*OUR_PACKAGES, *sys.stdlib_module_names}
     # Asking a lazy module for an attribute would import it.
     files = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in list(sys.modules.items())}
     folders = {name: _folder_of(file) for name, file in files.items() if isinstance(file, str) and "." not in name}
     if not packages <= folders.keys():
         return None
-    own = {folders[name] for name in packages if folders[name].name not in ("site-packages", "dist-packages")}
-    packages |= {name for name, folder in folders.items() if folder in own}
+    user_folders = {folders[name] for name in packages if folders[name].name not in ("site-packages", "dist-packages")}
+    packages |= {name for name, folder in folders.items() if folder in user_folders}
     with suppress(OSError):
-        found = (
+        sources = (
             file for name, file in files.items() if str(file).endswith(".py") and name.partition(".")[0] in packages
         )
-        return "\n".join(Path(str(file)).read_text(encoding="utf-8", errors="replace") for file in found)
+        return "\n".join(Path(str(file)).read_text(encoding="utf-8", errors="replace") for file in sources)
     return None
 
 
 def _folder_of(file: str) -> Path:
+    """Return the folder from which a top-level module or package was imported."""
     return Path(file).parents[1] if Path(file).name == "__init__.py" else Path(file).parent
 
 

@@ -5,6 +5,7 @@ arXiv:1812.06127, equation 2.
 
 A training runs inside `each_step`, which registers global hooks with ``torch.optim``. So FedProx, Scaffold and
 cancellation also work in a user's own loop, without any change to it.
+A *correction* is an array that an algorithm such as Scaffold adds to a parameter's gradient.
 """
 
 import logging
@@ -30,69 +31,75 @@ class ProximalTerm:
         self._mu = mu
         self.corrected = corrected
         self._parameters = set(parameters) if mu else set()
-        self._start = {item: item.detach().clone() for item in self._parameters if item.requires_grad}
-        self._has_term: set[Any] = set()  # the step of one optimizer may call that of another
+        self._start = {
+            parameter: parameter.detach().clone() for parameter in self._parameters if parameter.requires_grad
+        }
+        self._has_term: set[Any] = set()
+        """The parameters whose current gradient has the term. One optimizer's step may call that of another."""
         self.was_added = False
 
     def before_step(self, optimizer: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
         """Add the term, or return the step's arguments with a closure that adds it to each gradient."""
         if callable(named.get("closure")):
-            return arguments, {**named, "closure": self._around(optimizer, named["closure"])}
-        if len(arguments) > 1 and callable(arguments[1]):
-            return (optimizer, self._around(optimizer, arguments[1]), *arguments[2:]), named
+            return arguments, {**named, "closure": self._closure_with_term(optimizer, named["closure"])}
+        if len(arguments) > 1 and callable(arguments[1]):  # step(self, closure)
+            return (optimizer, self._closure_with_term(optimizer, arguments[1]), *arguments[2:]), named
         self._add(optimizer)
         return None
 
     def after_step(self, optimizer: Any, *_: Any) -> None:
-        """Expect new gradients."""
-        self._has_term.difference_update(item for _, item in self._stepped(optimizer))
+        """Note that the optimizer's next gradients need the term again."""
+        self._has_term.difference_update(parameter for _, parameter in self._stepped(optimizer))
 
-    def _around(self, optimizer: Any, closure: Callable[..., Any]) -> Callable[..., Any]:
+    def _closure_with_term(self, optimizer: Any, closure: Callable[..., Any]) -> Callable[..., Any]:
         def with_term(*arguments: Any, **named: Any) -> Any:
-            self.after_step(optimizer)
+            self.after_step(optimizer)  # each call of a closure computes new gradients
             loss = closure(*arguments, **named)
             added = self._add(optimizer)
             if not isinstance(loss, torch.Tensor | float):
                 return loss
             # A line search compares losses, so they have to fit the gradients.
             device = getattr(loss, "device", "cpu")
-            return loss + self._mu / 2 * sum(self._distance(item).abs().square().sum().to(device) for item in added)
+            squared_distance = sum(self._distance(parameter).abs().square().sum().to(device) for parameter in added)
+            return loss + self._mu / 2 * squared_distance
 
         return with_term
 
     def _stepped(self, optimizer: Any) -> list[tuple[Any, Any]]:
-        return [(group, item) for group in optimizer.param_groups for item in group["params"]]
+        return [(group, parameter) for group in optimizer.param_groups for parameter in group["params"]]
 
-    def _distance(self, item: Any) -> Any:
-        if item not in self._start:  # it was frozen until now
-            self._start[item] = item.detach().clone()
-        return item.detach() - self._start[item].to(item.device)
+    def _distance(self, parameter: Any) -> Any:
+        if parameter not in self._start:  # it was frozen until now
+            self._start[parameter] = parameter.detach().clone()
+        return parameter.detach() - self._start[parameter].to(parameter.device)
 
     def _add(self, optimizer: Any) -> list[Any]:
-        # GradScaler lets a fused optimizer divide the gradient by this.
+        """Add term and correction to an optimizer's gradients; return the parameters that have got the term."""
+        # Under GradScaler, a fused optimizer will divide the gradients by this, so what we add is multiplied by it.
         scale = getattr(optimizer, "grad_scale", None)
         pulled = []
-        for group, item in self._stepped(optimizer):
-            if not item.requires_grad or item in self._has_term:
+        for group, parameter in self._stepped(optimizer):
+            if not parameter.requires_grad or parameter in self._has_term:
                 continue
-            self._has_term.add(item)
+            self._has_term.add(parameter)
             sign = -1 if group.get("maximize") else 1
-            factor = sign if scale is None else sign * scale.to(item.device)
-            if item in self._parameters:
-                self._pull(optimizer, item, self._distance(item).mul_(factor))
-                pulled.append(item)
-            if self.corrected and item in self.corrected.parameters:
-                self.corrected.before_step(optimizer, group, item, factor)
+            factor = sign if scale is None else sign * scale.to(parameter.device)
+            if parameter in self._parameters:
+                self._add_to_gradient(optimizer, parameter, self._distance(parameter).mul_(factor))
+                pulled.append(parameter)
+            if self.corrected and parameter in self.corrected.parameters:
+                self.corrected.before_step(optimizer, group, parameter, factor)
         self.was_added |= bool(pulled)
         return pulled
 
-    def _pull(self, optimizer: Any, item: Any, distance: Any) -> None:
-        if item.grad is not None:
-            term = distance.to_sparse(item.grad.sparse_dim()) if item.grad.is_sparse else distance
-            item.grad.add_(term, alpha=self._mu)
+    def _add_to_gradient(self, optimizer: Any, parameter: Any, distance: Any) -> None:
+        """Add the term's gradient, ``mu * distance``."""
+        if parameter.grad is not None:
+            term = distance.to_sparse(parameter.grad.sparse_dim()) if parameter.grad.is_sparse else distance
+            parameter.grad.add_(term, alpha=self._mu)
         elif distance.any():  # the batch did not use it, but the term does
             is_sparse = isinstance(optimizer, torch.optim.SparseAdam)
-            item.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
+            parameter.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
 
 
 @contextmanager
@@ -122,7 +129,10 @@ def each_step(
 
 
 def check_term(*, was_added: bool, was_read: bool) -> None:
-    """Raise `TrainerError` if nothing can have added the term to a training; warn if it may count twice."""
+    """Raise `TrainerError` if nothing can have added the term to a training; warn if it may count twice.
+
+    ``was_added`` says that our hook has added it, and ``was_read`` that the user's loop has read ``proximal_mu``.
+    """
     if not was_added and not was_read:
         raise TrainerError(
             "strategy is FedProx, but no optimizer of torch.optim stepped the parameters of self.model, so its term "

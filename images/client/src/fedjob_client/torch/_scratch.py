@@ -1,12 +1,12 @@
 """Let a training change buffers that nothing depends on, such as notes and counters.
 
-A restart, a host and the evaluator all begin with the buffers of ``make_model``. That is harmless only if no training
-or prediction reads the values that an earlier training has left. Comparing results would miss a counter that takes
-effect at a threshold, so the values are followed.
+A restarted client, a *host* (a process with many clients) and the evaluator all begin with the buffers of
+``make_model``. That is harmless only if no training or prediction reads the values that an earlier training has left.
+Comparing results would miss a counter that takes effect at a threshold, so the values are followed.
 
 `TorchTrainer` calls `ScratchBuffers.admit` after each training, with the changed tensors that the job's model does not
 keep. At the first change of a buffer, a throwaway *twin* of the trainer repeats the training and an evaluation under
-taint tracking. If the buffer is read there, or in a later training, that training fails.
+taint tracking: the *rehearsal*. If the buffer is read there, or in a later training, that training fails.
 """
 
 import logging
@@ -41,27 +41,28 @@ class ScratchBuffers:
         self._keys = set(keys)
         self._is_rehearsal = is_rehearsal
         self._reported: set[str] = set()
+        """The buffers that the trainer's ``metrics`` reads, which only causes a warning."""
 
     def watched(self, trainer: Any, fit: Callable[[TrainConfig], Result]) -> Callable[[TrainConfig], Result]:
-        """Return a loop that raises `TrainerError` if it reads one of them, as it may in a later round."""
+        """Wrap a training loop, so that it raises `TrainerError` if it reads a buffer that was admitted as unread."""
 
         def checked(config: TrainConfig) -> Result:
-            with self._unread(trainer):
+            with self._refusing_reads(trainer):
                 return fit(config)
 
         return checked if self._keys else fit
 
     def admit(self, trainer: Any, changed: Sequence[str], params: Params, config: TrainConfig) -> None:
-        """Raise `TrainerError` unless changed constants are unread. For new ones, repeat the training on a twin."""
+        """Raise `TrainerError` unless the ``changed`` tensors are unread buffers. New ones need a rehearsal."""
         new = [key for key in changed if key not in self._keys]
         if not new:
             return
-        buffers = {} if self._is_rehearsal else _buffers(trainer)
-        if others := [key for key in new if key not in buffers]:
-            raise lost_error(others)
+        admissible = {} if self._is_rehearsal else _buffers(trainer)  # a rehearsal must not start another
+        if inadmissible := [key for key in new if key not in admissible]:
+            raise lost_error(inadmissible)
         rehearsal = ScratchBuffers(self._keys.union(new), is_rehearsal=True)
         with isolated(trainer.context) as context:
-            copies = {name: np.array(array) for name, array in params.items()}  # its own evaluate may change them
+            copies = {name: np.array(array) for name, array in params.items()}  # a user's evaluate may change them
             rehearsal.rehearse(make_trainer(type(trainer), context), copies, config)
         self._keys.update(new)
         _log.info("the training changes %s, which the model neither reads nor keeps", shortened(new, 10))
@@ -76,7 +77,7 @@ class ScratchBuffers:
             inputs.update(arguments=arguments, named=named)
             return forward(*arguments, **named)
 
-        vars(twin.model)["forward"] = noting  # TorchScript allows no hooks
+        vars(twin.model)["forward"] = noting  # keeps the last inputs for the uses below; TorchScript allows no hooks
         twin.train(dict(params), config.model_copy(update={"on_epoch": lambda *_: None}))
         twin.model.eval()
         uses = (
@@ -84,7 +85,8 @@ class ScratchBuffers:
             lambda: forward(*inputs["arguments"], **inputs["named"]),
             lambda: twin.outputs(*inputs["arguments"]),
         )
-        if sum(self._check_use(twin, use) for use in uses) == 0:
+        have_run = [self._check_use(twin, use) for use in uses]
+        if not any(have_run):  # then nothing shows that predictions do without the buffers
             raise lost_error(sorted(self._keys))
         if self._reported:
             _log.warning(
@@ -95,8 +97,8 @@ class ScratchBuffers:
 
     def _check_use(self, twin: Any, use: Callable[[], object]) -> bool:
         """Return whether the trainer supports a use of its model; raise `TrainerError` if that reads a buffer."""
-        vars(twin)["_fedjob_buffers"] = []  # resetting them would hide that their values are needed
-        with self._unread(twin) as taint, torch.no_grad():
+        vars(twin)["_fedjob_buffers"] = []  # keeps load from resetting the buffers, which would erase their taint
+        with self._refusing_reads(twin) as taint, torch.no_grad():
             try:
                 sources = taint.sources(use())
             except Exception as error:
@@ -108,17 +110,18 @@ class ScratchBuffers:
         return True
 
     @contextmanager
-    def _unread(self, trainer: Any) -> Iterator[Taint]:
+    def _refusing_reads(self, trainer: Any) -> Iterator[Taint]:
+        """Raise `TrainerError` if the block reads one of the buffers, or carries its values into another tensor."""
         taint = Taint({key: value for key, value in _buffers(trainer).items() if key in self._keys})
         inner = InnerOperations(taint) if self._is_rehearsal else nullcontext()
-        with self._free_metrics(trainer, taint), taint, inner:
+        with self._exempting_metrics(trainer, taint), taint, inner:
             yield taint
         kept = [value for key, value in _buffers(trainer).items() if key not in self._keys]
         if read := taint.read | taint.sources([*trainer.model.parameters(), *kept]):
             raise lost_error(sorted(read))
 
     @contextmanager
-    def _free_metrics(self, trainer: Any, taint: Taint) -> Iterator[None]:
+    def _exempting_metrics(self, trainer: Any, taint: Taint) -> Iterator[None]:
         """Let the method ``metrics`` report a buffer, which does not affect the model."""
         if "metrics" in vars(trainer):  # an attribute of the user's
             yield
@@ -153,7 +156,7 @@ def isolated(context: ClientContext) -> Iterator[ClientContext]:
         if context.state_folder and context.state_folder.is_dir():
             shutil.copytree(context.state_folder, folder, dirs_exist_ok=True)
         try:
-            yield replace(context, state_folder=context.state_folder and Path(folder))
+            yield replace(context, state_folder=Path(folder) if context.state_folder else None)
         finally:
             random.setstate(python)
             np.random.set_state(numpy)  # noqa: NPY002

@@ -14,7 +14,7 @@ from torch.utils.data import DataLoader, TensorDataset, default_collate
 
 
 class PlainSgd:
-    """``torch.optim.SGD`` without options, on the CPU. The first real optimizer imports the compiler, for seconds."""
+    """``torch.optim.SGD`` without options, on the CPU. Creating the real one imports PyTorch's compiler for seconds."""
 
     def __init__(self, parameters: Sequence[Any], learning_rate: float, before_step: Callable[[], None]) -> None:
         self._parameters = parameters
@@ -23,9 +23,13 @@ class PlainSgd:
 
     @staticmethod
     def fits(parameters: Sequence[Any]) -> bool:
-        """Return whether nothing but the client's own hook would notice the difference."""
-        before, after = (getattr(optimizer, f"_global_optimizer_{when}_hooks", None) for when in ("pre", "post"))
-        if before is None or after is None or len(before) > 1 or after:
+        """Return whether it can replace the real optimizer. It calls no global hooks, so there must be none to miss."""
+        pre_hooks = getattr(optimizer, "_global_optimizer_pre_hooks", None)
+        post_hooks = getattr(optimizer, "_global_optimizer_post_hooks", None)
+        if pre_hooks is None or post_hooks is None:  # this version of PyTorch keeps them elsewhere
+            return False
+        # One hook is the client's check for cancellation, which ``before_step`` replaces.
+        if len(pre_hooks) > 1 or post_hooks:
             return False
         return bool(parameters) and all(type(item) is torch.nn.Parameter and item.is_cpu for item in parameters)
 
@@ -44,7 +48,7 @@ class PlainSgd:
 
 
 def in_whole_batches(loader: Iterable[Any]) -> Iterable[Any]:
-    """Return a loader with the same batches and random numbers, which takes a batch of tensors in one operation."""
+    """Return an equivalent loader that takes each batch in one operation, or the loader itself if there is none."""
     candidate: Any = loader
     if type(candidate) is not DataLoader or type(candidate.dataset) is not TensorDataset:
         return loader
@@ -53,8 +57,8 @@ def in_whole_batches(loader: Iterable[Any]) -> Iterable[Any]:
         and candidate.batch_size
         and not (candidate.num_workers or candidate.pin_memory)
     )
-    is_drawn = type(candidate.sampler) in (torch.utils.data.RandomSampler, torch.utils.data.SequentialSampler)
-    if not (is_usual and is_drawn and all(map(_is_plain, candidate.dataset.tensors))):
+    has_usual_sampler = type(candidate.sampler) in (torch.utils.data.RandomSampler, torch.utils.data.SequentialSampler)
+    if not (is_usual and has_usual_sampler and all(map(_is_plain, candidate.dataset.tensors))):
         return loader
     return _Batches(candidate)
 
@@ -73,7 +77,8 @@ class _Batches:
 
     def __iter__(self) -> Iterator[list[Any]]:
         loader = self._loader
-        torch.empty((), dtype=torch.int64).random_(generator=loader.generator)  # as a DataLoader, for its workers
+        # A DataLoader draws a seed for its workers here. Doing the same keeps all later random numbers equal.
+        torch.empty((), dtype=torch.int64).random_(generator=loader.generator)
         for rows in loader.batch_sampler:
             index = torch.tensor(rows, device="cpu")
             yield [item.index_select(0, index) for item in loader.dataset.tensors]

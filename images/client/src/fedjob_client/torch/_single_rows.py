@@ -20,14 +20,14 @@ Result = TypeVar("Result")
 
 def unless_refused(model: Any, forward: Callable[[], Result]) -> Result | None:
     """Return the result of a forward pass. If BatchNorm refuses it, restore the statistics and return ``None``."""
-    statistics = [(item, item.clone()) for layer in batch_norms(model) for item in layer.buffers()]
+    statistics = [(buffer, buffer.clone()) for layer in batch_norms(model) for buffer in layer.buffers()]
     try:
         return forward()
     except (ValueError, torch.jit.Error) as error:
         if SINGLE_VALUE not in str(error):
             raise
-    for item, value in statistics:
-        item.copy_(value)
+    for buffer, saved in statistics:  # layers before the refusing one have already updated theirs
+        buffer.copy_(saved)
     return None
 
 
@@ -37,7 +37,8 @@ def is_refused(model: Any, row: Any) -> bool:
         return False
     try:
         with torch.no_grad(), torch.random.fork_rng([row.device] if row.is_cuda else []):
-            copy.deepcopy(model).train()(row)
+            trial_model = copy.deepcopy(model).train()
+            trial_model(row)
     except Exception as error:  # noqa: BLE001 - the user's loop may call the module in another way
         return SINGLE_VALUE in str(error)
     return False

@@ -2,7 +2,8 @@
 
 The job's model has only a module's shared tensors, as floats. `describe` records what is needed to make a state dict of
 it again: the original types, the constant tensors, and PEFT's configuration. `converted` goes the other way. Both take
-an `Entry` for each tensor, whose *fate* is shared, local, constant or unread.
+an `Entry` for each tensor, with its ``key`` in the module and its ``name`` in the job. Its *fate* is shared (averaged),
+local (kept at the client), constant (created by each client) or unread (BatchNorm's counter).
 """
 
 import json
@@ -25,14 +26,17 @@ WRAPPERS: Final = ("module.", "_orig_mod.", "_module.")
 
 
 def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_constants: bool) -> ModelDescription:
-    """Describe the job's model. A partial one has no constants but those of an adapter."""
+    """Describe the job's model. A partial one, of only the trainable tensors, has no constants but an adapter's."""
     tensors = tensors_of(model)
     shared = [entry for entry in entries if entry.fate is Fate.SHARED]
     kept = [entry for entry in entries if entry.fate is Fate.CONSTANT and entry.is_saved and with_constants]
-    sent = {entry.name: tensors[entry.key] for entry in kept if not is_partial or entry.name != entry.key}
+    if is_partial:  # only the tensors of an adapter have another name in the job, the one that PEFT saves
+        kept = [entry for entry in kept if entry.name != entry.key]
+    sent = {entry.name: tensors[entry.key] for entry in kept}
     constants = packed({name: to_numpy(value) for name, value in sent.items() if is_dense(value)})
     loadable = {entry.key for entry in entries if entry.fate in (Fate.SHARED, Fate.UNREAD)}
-    is_whole = loadable.union(*(item.names for item in constants)) == model.state_dict(keep_vars=True).keys()
+    constant_names = [name for constant in constants for name in constant.names]
+    is_whole = loadable.union(constant_names) == model.state_dict(keep_vars=True).keys()
     is_peft = is_partial and is_adapter(model)
     loading: Literal["Peft", "Whole", "Part"]
     if is_peft:
@@ -45,22 +49,31 @@ def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_con
         statistics=tuple(entry.name for entry in shared if entry.is_buffer),
         dtypes={entry.name: kind for entry in entries if entry.is_trained and (kind := type_name(tensors[entry.key]))},
         constants=constants,
-        lacks_constants=sum(entry.fate is Fate.CONSTANT for entry in entries) > sum(len(c.names) for c in constants),
+        lacks_constants=sum(entry.fate is Fate.CONSTANT for entry in entries) > len(constant_names),
         loading=loading,
         adapter_config=_adapter_config(model, names_base=with_constants) if is_peft else None,
     )
 
 
 def _adapter_config(model: Any, *, names_base: bool) -> dict[str, Any] | None:
-    """Return what PEFT would save, if JSON can hold it. The name of a member's base may be a path at its site."""
+    """Return the configuration that PEFT would save, if JSON can hold it.
+
+    Without ``names_base``, the name of the pretrained model is left out, since it may be a private path at a site.
+    """
     config = model.active_peft_config.to_dict() | {"inference_mode": True}
     if not names_base:
         config["base_model_name_or_path"] = None
     try:
-        text = json.dumps(config, allow_nan=False, default=lambda value: sorted(set.copy(value)))
+        text = json.dumps(config, allow_nan=False, default=_set_as_list)
     except (TypeError, ValueError):
         return None
     return dict(json.loads(text)) if len(text) <= MAX_ADAPTER_CONFIG else None
+
+
+def _set_as_list(value: object) -> list[Any]:
+    if not isinstance(value, set):
+        raise TypeError(type(value).__name__)
+    return sorted(value)
 
 
 def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) -> Params:
@@ -80,9 +93,12 @@ def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) 
     for entry in entries:
         value = tensors[entry.key]
         array = saved.get(entry.name, by_identity.get(id(value)))
-        if entry.is_trained and (array is not None or not entry.is_required):
-            params[entry.name] = to_array(value) if array is None else array
-        elif entry.fate is Fate.CONSTANT and array is not None and not _is_same(array, value):
+        if array is None:
+            if entry.is_trained and not entry.is_required:  # the module's own value fills in
+                params[entry.name] = to_array(value)
+        elif entry.is_trained:
+            params[entry.name] = array
+        elif entry.fate is Fate.CONSTANT and not _is_same(array, value):
             raise ArchitectureError(
                 f"the checkpoint of model.initFrom has other values of {entry.key} than the module, where it is "
                 "constant; load them in make_model, or name the tensor in the trainer's also_shared"

@@ -16,7 +16,7 @@ from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.training import Precision
 
 FIRST_SCALE: Final = 1024.0
-"""Each round begins with it. PyTorch's default would overflow at the start of most rounds."""
+"""The loss scale at the start of each round. PyTorch's default would overflow at the start of most rounds."""
 SMALLEST_SCALE: Final = 2.0**-24
 """The smallest number of 16 bits. Gradients that still overflow do so at any scale."""
 _TYPES: Final = {Precision.BFLOAT16: torch.bfloat16, Precision.FLOAT16: torch.float16}
@@ -39,13 +39,13 @@ class Stepper:
         self._parameters = parameters
         self._device = device
         self._precision = config.mixed_precision
-        self._batches = config.gradient_accumulation or 1
+        self._batches_per_step = config.gradient_accumulation or 1
         self._steps = 0
-        self._most = config.local_steps
+        self._max_steps = config.local_steps
         self._sizes: list[int] = []
         """Examples of each batch since the last step."""
         self.around_step: Callable[[], AbstractContextManager[float]] = lambda: nullcontext(1.0)
-        """Completes the gradients of a step, and gives a factor for them."""
+        """A context around each step, which yields a factor for the gradients. Training on several GPUs replaces it."""
         self.has_overflowed = False
         """True if the last step was not taken. Its batches have to come again, for the lower scale of Float16."""
         self._scaler: Any = None
@@ -64,11 +64,13 @@ class Stepper:
         return in_precision(self._device, self._precision)
 
     def backward(self, loss: Any, examples: int) -> None:
-        """Add the gradient of a batch's mean loss, and step if it is the last of its group."""
+        """Add the gradient of a batch's mean loss, and step if enough batches have accumulated."""
         self._sizes.append(max(examples, 1))
-        if self._batches > 1:
-            loss = loss * (self._sizes[-1] / self._expected)
-        (self._scaler.scale(loss) if self._scaler else loss).backward()
+        if self._batches_per_step > 1:
+            loss = loss * (self._sizes[-1] / self._expected_examples)
+        if self._scaler:
+            loss = self._scaler.scale(loss)
+        loss.backward()
         if self.is_due:
             self.step()
 
@@ -76,7 +78,7 @@ class Stepper:
         """Count a batch whose gradient the caller adds, and return the factor for its mean loss."""
         self._sizes.append(examples)
         scale = float(self._scaler.scale(torch.ones((), device=self._device))) if self._scaler else 1
-        return scale * examples / self._expected
+        return scale * examples / self._expected_examples
 
     @property
     def may_overflow(self) -> bool:
@@ -90,19 +92,20 @@ class Stepper:
 
     @property
     def is_due(self) -> bool:
-        """True if the last batch has completed its group."""
-        return len(self._sizes) == self._batches
+        """True if enough batches have accumulated for a step."""
+        return len(self._sizes) == self._batches_per_step
 
     @property
     def is_done(self) -> bool:
         """True after ``training.localSteps`` steps."""
-        return self._steps == self._most
+        return self._steps == self._max_steps
 
     def step(self) -> None:
         """Step with the batches so far, if there are any."""
         if self._sizes:
             with self.around_step() as factor:
-                self._step(factor * self._expected / sum(self._sizes))
+                # The losses were divided by the expected examples; the actual number is known only here.
+                self._step(factor * self._expected_examples / sum(self._sizes))
 
     def _step(self, factor: float) -> None:
         if factor != 1:
@@ -129,6 +132,6 @@ class Stepper:
             )
 
     @property
-    def _expected(self) -> int:
+    def _expected_examples(self) -> int:
         """The examples of a step, if all its batches are like the first."""
-        return self._sizes[0] * self._batches
+        return self._sizes[0] * self._batches_per_step

@@ -19,10 +19,12 @@ TO_PYTHON: Final = frozenset(
     {"item", "tolist", "numpy", "equal", "allclose", "is_nonzero", "_local_scalar_dense", "data_ptr"}
     | {f"__{name}__" for name in ("bool", "int", "float", "complex", "index", "contains", "array", "dlpack")}
 )
-"""Operations after which a value cannot be followed. Formatting is not among them: it is for people."""
+"""Operations after which a value cannot be followed. Formatting is not among them, so logging a buffer is allowed."""
 BACKWARD: Final = frozenset({"backward", "grad"})
 OVERWRITING: Final = frozenset({"copy_", "fill_", "zero_", "normal_", "uniform_"})
+"""Operations that replace the values of their first argument without reading them."""
 ASSIGNING: Final = frozenset({"__setitem__", "__iand__", "__ior__", "__ixor__", "__ilshift__", "__irshift__"})
+"""Operations that work in place, although their names lack PyTorch's single underscore at the end."""
 
 
 class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
@@ -34,15 +36,18 @@ class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
         self.read: set[str] = set()
         """Buffers whose values have reached a loss, or Python."""
         self.is_following = False
-        """True within an operation whose arguments and result are seen here."""
+        """True within an operation that is tracked as a whole, so that `InnerOperations` can ignore its parts."""
         for key, value in buffers.items():
             self._mark(value, {key})
 
     def sources(self, value: Any) -> set[str]:
         """Return the buffers that some tensors depend on."""
-        return {
-            key for item in _tensors(value) if (at := _storage(item)) is not None for key in self._marks.get(at, ())
-        }
+        sources: set[str] = set()
+        for tensor in _tensors(value):
+            storage = _storage(tensor)
+            if storage is not None:
+                sources.update(self._marks.get(storage, ()))
+        return sources
 
     def unmarked(self, value: Any) -> Any:
         """Return a copy of a tensor that counts as independent."""
@@ -56,13 +61,15 @@ class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
     def __torch_function__(
         self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
-        return self.follow(getattr(getattr(func, "overloadpacket", func), "__name__", ""), func, args, kwargs or {})
+        operation = getattr(func, "overloadpacket", func)  # "add" for the overload "add.Tensor"
+        return self.follow(getattr(operation, "__name__", ""), func, args, kwargs or {})
 
     def follow(self, name: str, func: Callable[..., Any], args: Sequence[Any], named: Mapping[str, Any]) -> Any:
         """Run an operation, and mark its results."""
         is_replaced = _overwrites(name, args)
-        needs_only_shape = is_replaced or name.startswith("new_") or name.endswith("_like") or name == "__set__"
-        sources = self.sources((args[1:] if needs_only_shape else args, named))
+        ignores_first_values = is_replaced or name.startswith("new_") or name.endswith("_like") or name == "__set__"
+        read_args = args[1:] if ignores_first_values else args
+        sources = self.sources((read_args, named))
         before = self.is_following
         self.is_following = name not in BACKWARD
         try:
@@ -80,7 +87,7 @@ class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
 
     def _mark(self, value: Any, sources: set[str]) -> None:
         for storage in map(_storage, _tensors(value)):
-            if storage is None:
+            if storage is None:  # it cannot be followed further, so assume that it is read
                 self.read |= sources
             else:
                 self._marks.setdefault(storage, set()).update(sources)
@@ -104,10 +111,17 @@ class InnerOperations(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
 
 def _overwrites(name: str, args: Sequence[Any]) -> bool:
     """Return whether an operation replaces all values in the storage of its first argument."""
-    is_whole = name == "__setitem__" and (args[1] is ... or (isinstance(args[1], slice) and args[1] == slice(None)))
-    if not args or not (is_whole or name in OVERWRITING):
+    assigns_all = name == "__setitem__" and _selects_all(index=args[1])
+    if not args or not (assigns_all or name in OVERWRITING):
         return False
-    return (storage := _storage(args[0])) is not None and bool(storage.nbytes() == args[0].nbytes)
+    target = args[0]
+    storage = _storage(target)
+    return storage is not None and bool(storage.nbytes() == target.nbytes)
+
+
+def _selects_all(index: Any) -> bool:
+    """Return whether an index is ``[...]`` or ``[:]``."""
+    return index is ... or (isinstance(index, slice) and index == slice(None))
 
 
 def _tensors(value: Any) -> Iterator[Any]:

@@ -63,20 +63,21 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
     saved = model.state_dict(keep_vars=True)
     tensors = tensors_of(model, saved)
     _check_settings(tensors, shared, also_shared)
-    names = _adapter_names(model) if shared == "trainable" and is_adapter(model) else {}
+    adapter_names = _adapter_names(model) if shared == "trainable" and is_adapter(model) else {}
     buffers = {id(item) for item in model.buffers()}
-    running = {id(item) for item in _running(model)} if buffers else set()
+    running = {id(item) for item in _running_statistics(model)} if buffers else set()
     unread = {id(item) for item in _unread(model)} if buffers else set()
     # PEFT refuses to load an adapter without the buffers that it would save.
-    running |= names.keys() & buffers
-    unread -= names.keys()
+    running |= adapter_names.keys() & buffers
+    unread -= adapter_names.keys()
     entries = []
     for key, value in tensors.items():
-        is_default = key in saved and (value.requires_grad if shared == "trainable" else _is_continuous(value))
-        for name in names.get(id(value), [key]):
+        is_selected = value.requires_grad if shared == "trainable" else _is_continuous(value)
+        is_shared_by_default = key in saved and is_selected
+        for name in adapter_names.get(id(value), [key]):
             is_local = _matches(name, exclude)
-            is_wanted = is_default or is_local or id(value) in running or _matches(key, also_shared)
-            can_train = is_wanted and is_dense(value) and (value.requires_grad or is_finite(value))
+            is_wanted = is_shared_by_default or is_local or id(value) in running or _matches(key, also_shared)
+            can_train = is_wanted and _can_be_averaged(value)
             if id(value) in unread:
                 fate = Fate.UNREAD
             elif not can_train:
@@ -92,7 +93,7 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
                     fate=fate,
                     is_buffer=not isinstance(value, torch.nn.Parameter),
                     is_saved=key in saved,
-                    is_required=is_default and value.is_floating_point(),
+                    is_required=is_shared_by_default and value.is_floating_point(),
                 )
             )
     if shared == "trainable" and not any(value.requires_grad for value in tensors.values()):
@@ -116,11 +117,11 @@ def constants_of(
     state = model.state_dict(keep_vars=True) if state is None else state
     keys = [entry.key for entry in entries if entry.fate is Fate.CONSTANT]
     tensors = tensors_of(model, state) if keys else {}
-    keys = [key for key in keys if key in tensors]
-    extra = {key: value for key, value in state.items() if isinstance(value, PLAIN)}
-    return {key: fingerprint(tensors[key]) for key in keys} | {
-        key: Fingerprint(None, (), hash(repr(value))) for key, value in extra.items()
-    }
+    fingerprints = {key: fingerprint(tensors[key]) for key in keys if key in tensors}
+    for key, value in state.items():
+        if isinstance(value, PLAIN):  # a layer's extra state, which is no tensor
+            fingerprints[key] = Fingerprint(dtype=None, shape=(), checksum=hash(repr(value)))
+    return fingerprints
 
 
 def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> None:
@@ -173,6 +174,7 @@ def _check_settings(tensors: Mapping[str, Any], shared: str, also_shared: Sequen
 
 
 def _check_ties(entries: Sequence[Entry], tensors: Mapping[str, Any]) -> None:
+    """Refuse a tensor whose several names, as with tied weights, have different fates."""
     first: dict[int, Entry] = {}
     for entry in entries:
         other = first.setdefault(id(tensors[entry.key]), entry)
@@ -185,6 +187,13 @@ def _check_ties(entries: Sequence[Entry], tensors: Mapping[str, Any]) -> None:
 
 def _matches(name: str, patterns: Sequence[str]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def _can_be_averaged(value: Any) -> bool:
+    """Return whether a tensor can be in the job's model. An attention mask with ``-inf``, for example, cannot."""
+    if not is_dense(value):
+        return False
+    return bool(value.requires_grad) or is_finite(value)
 
 
 def _is_continuous(value: Any) -> bool:
@@ -205,18 +214,21 @@ def _adapter_names(model: Any) -> dict[int, list[str]]:
     return names
 
 
-def _running(model: Any) -> Iterator[Any]:
+def _running_statistics(model: Any) -> Iterator[Any]:
     """Yield the buffers that PyTorch's own layers change in training mode."""
     with in_mode(model, training=True):  # a module may keep frozen layers in evaluation mode
         training = [module for module in model.modules() if module.training]
     for module in training:
         is_measuring = getattr(module, "track_running_stats", False) or type(module).__name__ == "_SpectralNorm"
         for name, value in module.named_buffers(recurse=False):
-            if is_measuring or (name.endswith(("_u", "_v")) and hasattr(module, f"{name[:-2]}_orig")):
+            # The older spectral_norm keeps weight_u and weight_v in the layer itself, beside weight_orig.
+            is_singular_vector = name.endswith(("_u", "_v")) and hasattr(module, f"{name[:-2]}_orig")
+            if is_measuring or is_singular_vector:
                 yield value
 
 
 def _unread(model: Any) -> Iterator[Any]:
+    """Yield BatchNorm's counters of batches, except those that a cumulative average reads."""
     for module in model.modules():
         is_cumulative = getattr(module, "momentum", None) is None
         if not is_cumulative and torch.is_tensor(counter := getattr(module, "num_batches_tracked", None)):

@@ -18,7 +18,7 @@ from fedjob_protocol._numerics.state_dict import as_floats, as_type
 
 
 def tensors_of(model: Any, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Return the tensors of a module's state dict, which may be given, and the buffers that it leaves out."""
+    """Return the tensors of a module's state dict, and its non-persistent buffers. ``state`` saves taking that dict."""
     state = model.state_dict(keep_vars=True) if state is None else state
     in_state_dict = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
     saved = {id(value) for value in in_state_dict.values()}
@@ -49,7 +49,9 @@ def is_dense(value: Any) -> bool:
 
 def is_finite(value: Any) -> bool:
     """Return whether a dense tensor has neither infinity nor NaN."""
-    return bool(torch.isfinite(value.float() if value.element_size() == 1 else value).all())
+    if value.element_size() == 1:  # isfinite does not support all types of float8
+        value = value.float()
+    return bool(torch.isfinite(value).all())
 
 
 def to_numpy(value: Any) -> Array:
@@ -81,15 +83,20 @@ def stored_view(value: Any) -> Any:
 
 def from_array(array: Array, like: Any) -> Any:
     """Undo `to_array`."""
-    return torch.from_numpy(np.require(as_type(array, type_name(like)), requirements="W"))
+    return torch.from_numpy(np.require(as_type(array, type_name(like)), requirements=["WRITEABLE"]))
 
 
 def _borrowed(array: Array, like: Any = None) -> Any:
-    """Do as `from_array` for a caller that only reads the tensor, which may then share a read-only array's memory."""
-    array = np.require(as_type(array, None if like is None else type_name(like)), requirements="A")
-    if not array.flags.writeable:  # PyTorch has no read-only tensors, and would warn
+    """Convert like `from_array`, but without copying a read-only array. The caller must not write to the tensor."""
+    dtype_name = None if like is None else type_name(like)
+    array = np.require(as_type(array, dtype_name), requirements=["ALIGNED"])
+    if not array.flags.writeable:
+        # PyTorch would warn of a read-only array. So it gets a view of the same memory that claims to be writable,
+        # and whose owner keeps that memory alive.
         interface = array.__array_interface__
-        alias = SimpleNamespace(__array_interface__=interface | {"data": (interface["data"][0], False)}, owner=array)
+        address, _ = interface["data"]
+        is_read_only = False
+        alias = SimpleNamespace(__array_interface__=interface | {"data": (address, is_read_only)}, owner=array)
         array = np.asarray(alias)
     return torch.from_numpy(array)
 
@@ -103,7 +110,7 @@ class Fingerprint(NamedTuple):
 
 
 def fingerprint(value: Any) -> Fingerprint:
-    """Return a checksum of the values: PyTorch's count of changes misses those through ``.data``."""
+    """Return a checksum of the values. PyTorch's own counter of writes would miss those through ``.data``."""
     plain = value.detach()
     if plain.layout != torch.strided:
         plain = plain.to_sparse().coalesce().values()

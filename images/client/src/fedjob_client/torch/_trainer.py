@@ -3,6 +3,8 @@
 A subclass creates the module, and may override the methods under "For subclasses". The client calls those under "For
 the client": in each round, `train` loads the job's model, runs `fit`, and returns the difference. A tensor's *fate*
 says whether it is shared with the job, local to the client, or constant.
+A *scratch buffer* is a constant that a training changes, which is allowed only if nothing reads it. A *rank* is the
+process of one GPU, if the client trains on several.
 
 Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules use
 them.
@@ -89,6 +91,7 @@ class TorchTrainer:
     """GPUs that the last training has used, if it stepped in this process alone."""
     _fedjob_test_loader_examples: int | None = None
     _fedjob_write_marks: Mapping[str, object] | None = None
+    """Fingerprints of the tensors after ``make_model``, which show whether a subclass's constructor loads weights."""
     _fedjob_first_modes: Mapping[Any, bool] | None = None
     """The mode of each layer after the constructor; ``None`` until `_fedjob_end_construction`."""
     BOOKKEEPING: Final = frozenset(
@@ -121,8 +124,8 @@ class TorchTrainer:
     @property
     def num_examples(self) -> int | None:
         """Number of training examples; ``None`` if the loader has no length."""
-        own_data = type(self).fit is not TorchTrainer.fit and type(self).make_loader is TorchTrainer.make_loader
-        if self.context.role != "Trainer" or own_data:
+        fit_reads_own_data = self._fedjob_has_own("fit") and not self._fedjob_has_own("make_loader")
+        if self.context.role != "Trainer" or fit_reads_own_data:
             return None
         try:
             examples = getattr(self.make_loader("train", 1, torch.Generator()), "dataset", None)
@@ -154,11 +157,12 @@ class TorchTrainer:
             else torch.utils.data.TensorDataset(torch.from_numpy(examples.x.astype("float32")), torch.from_numpy(y))
         )
         drop_last = False
-        # The default loop handles this itself, for every loader.
-        if split == "train" and type(self).fit is not TorchTrainer.fit and len(y) % (batch_size or 1) == 1:
-            drop_last = _single_rows.is_refused(
-                self.model, self.__in_own_type(tensors[0][0][None].to(self.device, copy=True))
-            )
+        # BatchNorm may refuse a last batch of one row. The default loop skips that itself, but a user's does not.
+        is_for_own_loop = split == "train" and type(self).fit is not TorchTrainer.fit
+        if is_for_own_loop and len(y) % (batch_size or 1) == 1:
+            first_input, _ = tensors[0]
+            single_row = first_input[None].to(self.device, copy=True)
+            drop_last = _single_rows.is_refused(self.model, self.__in_own_type(single_row))
         loader: Iterable[Any] = torch.utils.data.DataLoader(
             tensors, batch_size, shuffle=split == "train", generator=generator, drop_last=drop_last
         )
@@ -216,7 +220,9 @@ class TorchTrainer:
                 "make_optimizer"
             )
         remaining = dict(settings.parameters)
-        options: dict[str, Any] = {to: remaining.pop(name) for name, to in _PLAIN.items() if name in remaining}
+        options: dict[str, Any] = {
+            torch_name: remaining.pop(name) for name, torch_name in _OPTIMIZER_OPTIONS.items() if name in remaining
+        }
         if settings.name != "SGD" and ("beta1" in remaining or "beta2" in remaining):
             options["betas"] = (remaining.pop("beta1", 0.9), remaining.pop("beta2", 0.999))
         if remaining:
@@ -244,11 +250,12 @@ class TorchTrainer:
         sums = Means()
         skipped = 0
         with self.__default_loop(stepper, config) as loop:
-            for epoch in range(1, (config.local_steps or config.epochs) + 1):  # each has a step, or more
-                batches = chain(loader)  # the loop and _count_rest share one iteration
-                before = sums.count
+            most_epochs = config.local_steps or config.epochs  # each epoch has at least one step
+            for epoch in range(1, most_epochs + 1):
+                batches = chain(loader)  # an iterator, so that _fedjob_count_rest continues where the loop stops
+                previous_count = sums.count
                 sums, skipped = loop.epoch(batches)
-                if before and not sums.count:
+                if previous_count and not sums.count:
                     raise DataError(
                         f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
                     )
@@ -272,16 +279,17 @@ class TorchTrainer:
         with self.__drawn(seed):
             params = _arrays(self._fedjob_tensors())
             constants = fates.constants_of(self.model, self._fedjob_fates)
-        own_seed = self.context.seed
-        if seed == own_seed or self.__draw_constants(own_seed) == constants:
+        # Every client creates its constants with the job's seed. Check that the new weights belong to the same ones.
+        job_seed = self.context.seed
+        if seed == job_seed or self.__draw_constants(job_seed) == constants:
             return params
-        with reproducible():  # fills torch.empty, whose values differ without being random
-            are_random = self.__draw_constants(seed) != self.__draw_constants(own_seed)
+        with reproducible():  # fills the memory of torch.empty, which would otherwise look like random values
+            are_random = self.__draw_constants(seed) != self.__draw_constants(job_seed)
         if not are_random:
             return params
-        # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
-        params.clear()
-        with self.__drawn(own_seed):
+        # The constants are random, so take the weights from the job's seed as well.
+        params.clear()  # frees their memory
+        with self.__drawn(job_seed):
             return _arrays(self._fedjob_tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
@@ -299,12 +307,14 @@ class TorchTrainer:
             seed_training(config.seed)
             self.model.train()
             constants = fates.constants_of(self.model, self._fedjob_fates)
-            count, metrics, sizes = self.__hooked_fit(self._fedjob_scratch_buffers.watched(self, fit), config, tensors)
+            watched_fit = self._fedjob_scratch_buffers.watched(self, fit)
+            count, metrics, sizes = self.__hooked_fit(watched_fit, config, tensors)
             changed = fates.changed_constants(self.model, self._fedjob_fates, constants)
-            if self._fedjob_only_reads_params("train"):  # no code of a subclass follows
-                torch.nn.Module.zero_grad(self.model)  # the difference takes their memory
+            if self._fedjob_only_reads_params("train"):  # then no code of a subclass follows, which may need gradients
+                torch.nn.Module.zero_grad(self.model)  # frees memory for the difference
             delta, lost = start.changes(self._fedjob_tensors())
-            if changed and len(self._fedjob_rank_devices()) > 1:  # no other process could be watched for reading them
+            # Changed constants have to be scratch buffers, which cannot be verified in the processes of other ranks.
+            if changed and len(self._fedjob_rank_devices()) > 1:
                 raise fates.lost_error(changed)
             self._fedjob_scratch_buffers.admit(self, changed, params, config)
         if lost:
@@ -363,7 +373,7 @@ class TorchTrainer:
 
     @contextmanager
     def __counting_test_loaders(self) -> Iterator[None]:
-        """Note the size of the test loader that an own `evaluate` asks for."""
+        """Note the size of the test loader that an overridden `evaluate` asks for."""
         make_loader = self.make_loader
         self._fedjob_test_loader_examples = None
         if "make_loader" in vars(self):  # an attribute of the user's
@@ -372,8 +382,8 @@ class TorchTrainer:
 
         def counting(*arguments: Any, **named: Any) -> Iterable[Any]:
             loader: Any = make_loader(*arguments, **named)
-            is_test = (arguments[0] if arguments else named.get("split")) == "test"
-            if is_test and isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size:
+            split = arguments[0] if arguments else named.get("split")
+            if split == "test" and isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size:
                 self._fedjob_test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
             return cast("Iterable[Any]", loader)
 
@@ -393,13 +403,15 @@ class TorchTrainer:
         return x.to(kind) if x.is_floating_point() else x
 
     def _fedjob_epoch_size(self, loader: Any) -> int | None:
-        """Return the weight that a whole epoch would give, if the loader tells it."""
+        """Return the number of examples in a whole epoch, if the loader tells it."""
         is_usual = (
             isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self._fedjob_has_own("count")
         )
         if not (is_usual and isinstance(loader.sampler, Sized)):
             return None
-        return len(loader.sampler) - (len(loader.sampler) % loader.batch_size if loader.drop_last else 0)
+        examples = len(loader.sampler)
+        dropped: int = examples % loader.batch_size if loader.drop_last else 0
+        return examples - dropped
 
     def _fedjob_count_rest(self, batches: Iterable[Any], config: TrainConfig) -> int:
         """Count the examples that ``training.localSteps`` has not reached, since they belong to the weight."""
@@ -413,7 +425,7 @@ class TorchTrainer:
         is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer
         is_plain = not is_own and config.optimizer.name == "SGD" and not config.optimizer.parameters
         is_plain &= config.mixed_precision is not Precision.FLOAT16  # its scaler needs a real optimizer
-        if is_plain and PlainSgd.fits(parameters):  # which it does not with the hook on gradients
+        if is_plain and PlainSgd.fits(parameters):  # false under FedProx or Scaffold, which need optimizer hooks
             return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
         return self.make_optimizer(parameters, config)
 
@@ -428,14 +440,18 @@ class TorchTrainer:
         return rank_devices(self.device) if self.splits_batches else [self.device]
 
     def _fedjob_has_own(self, *methods: str) -> bool:
+        """Return whether the trainer's class overrides any of some methods."""
         return any(getattr(type(self), name) is not getattr(TorchTrainer, name) for name in methods)
 
     def _fedjob_is_placed_by_us(self) -> bool:
         """Return whether the trainer computes where `device` says, as far as its source tells."""
         has_own_loop = self._fedjob_has_own("fit", "train")
-        return (self.splits_batches and not has_own_loop) or not chooses_gpus(type(self), has_own_loop=has_own_loop)
+        if self.splits_batches and not has_own_loop:
+            return True
+        return not chooses_gpus(type(self), has_own_loop=has_own_loop)
 
     def __slot(self) -> int | None:
+        """Return this process's number among those that share the machine's GPUs, if we may choose its GPU."""
         return gpu_slot() if self._fedjob_is_placed_by_us() else None
 
     def __select_device(self) -> None:
@@ -457,7 +473,8 @@ class TorchTrainer:
             is_known = not self._fedjob_has_own("evaluate") and self._fedjob_is_placed_by_us()
             return f"uses 1 of {usable} GPUs; set evaluation.gpus: 1" if is_known else None
         has_own_loop = self._fedjob_has_own("fit", "train")
-        if used is None and not (self.splits_batches or has_own_loop) and self._fedjob_is_placed_by_us():
+        trains_on_one_device = not (self.splits_batches or has_own_loop)
+        if used is None and trains_on_one_device and self._fedjob_is_placed_by_us():
             used = 1
         if not used or used >= usable:
             return None
@@ -472,8 +489,8 @@ class TorchTrainer:
             state = {name: value for name, value in self._fedjob_tensors().items() if name not in absent}
             shapes = {name: stored_view(value) for name, value in state.items()}
             check_shapes(params, shapes, "the job's model does not fit the module")
-            for item, value in self._fedjob_buffers:
-                item.copy_(value)
+            for buffer, initial in self._fedjob_buffers:  # a partial model does not replace all buffers
+                buffer.copy_(initial)
             for name, value in state.items():
                 value.copy_(_borrowed(params[name], value))
             if extra := {name: value for name, value in state.items() if name.endswith("_extra_state")}:
@@ -499,10 +516,10 @@ class TorchTrainer:
 
     def _fedjob_end_construction(self) -> None:
         """Note the module as the constructors of all subclasses have left it."""
-        vars(self).pop("_fedjob_fates", None)
+        vars(self).pop("_fedjob_fates", None)  # clears the cached property
         is_partial = self.shared != "all"
-        is_given = is_partial or write_marks(self.model) != self._fedjob_write_marks
-        self._fedjob_initial = _arrays(self._fedjob_tensors()) if is_given else None
+        has_initial_weights = is_partial or write_marks(self.model) != self._fedjob_write_marks
+        self._fedjob_initial = _arrays(self._fedjob_tensors()) if has_initial_weights else None
         self._fedjob_buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
         self._fedjob_first_modes = {layer: layer.training for layer in self.model.modules()}
 
@@ -530,7 +547,7 @@ class TorchTrainer:
 
     @contextmanager
     def __drawn(self, seed: int) -> Iterator[None]:
-        """Replace `model` with a new module for a while."""
+        """Within the block, replace `model` with a new module from a seed."""
         seed_everything(seed)
         with attributes_restored(self):
             self.model = self.make_model()
@@ -540,7 +557,7 @@ class TorchTrainer:
     def __hooked_fit(
         self, fit: Fit, config: TrainConfig, tensors: Mapping[str, Any]
     ) -> tuple[int, dict[str, Any], dict[str, float] | None]:
-        """Call a loop with the hook on gradients; return its examples, metrics and step sizes."""
+        """Call a loop with the optimizer hooks for FedProx and Scaffold; return examples, metrics and step sizes."""
         shared = {entry.name: tensors[entry.name] for entry in self._fedjob_fates if entry.fate is fates.Fate.SHARED}
         needs_term = config.proximal_mu and not self.adds_proximal_term
         watched = config if isinstance(config, WatchedConfig) else WatchedConfig.of(config, set())
@@ -549,7 +566,7 @@ class TorchTrainer:
             count, metrics = self.__checked_fit(fit, watched)
         if needs_term and count:
             check_term(was_added=term.was_added, was_read=watched.has_told_mu)
-            reads_of(watched).add("proximal_mu")
+            reads_of(watched).add("proximal_mu")  # so that it is not reported as an ignored setting
         step_sizes = term.corrected.sizes() if term.corrected and count else None
         return count, metrics, step_sizes
 
@@ -558,8 +575,8 @@ class TorchTrainer:
         with devices_of_steps(self.model) as devices:
             answer = fit(config)
         self._fedjob_stepped_on_cpu = devices == {"cpu"}
-        is_seen = "cuda" in devices and ELSEWHERE not in devices and usable_gpus(self.device) > 1
-        self._fedjob_gpus_seen = gpus_with_memory() if is_seen else None
+        can_count_gpus = "cuda" in devices and ELSEWHERE not in devices and usable_gpus(self.device) > 1
+        self._fedjob_gpus_seen = gpus_with_memory() if can_count_gpus else None
         self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
         return answer
 
@@ -567,20 +584,22 @@ class TorchTrainer:
         try:
             answer = self.__observed_fit(fit, config) if self.device.type == "cuda" else fit(config)
         except ValueError as error:
-            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self.num_examples:
+            is_empty_client = str(error).endswith(_NOTHING_TO_SHUFFLE) and not self.num_examples
+            if not is_empty_client:
                 raise
             return 0, {}
         if not isinstance(answer, tuple) or len(answer) != 2 or not isinstance(answer[1], Mapping):
             raise TrainerError(f"fit returned {type(answer).__name__}, expected (number of examples, metrics)")
-        return answer[0], {
+        count, metrics = answer
+        return count, {
             name: value.item() if torch.is_tensor(value) and value.numel() == 1 else value
-            for name, value in answer[1].items()
+            for name, value in metrics.items()
         }
 
 
 _NOTHING_TO_SHUFFLE: Final = "num_samples=0"
 """End of the error of a DataLoader that is to shuffle an empty data set."""
-_PLAIN: Final = {
+_OPTIMIZER_OPTIONS: Final = {
     "momentum": "momentum",
     "dampening": "dampening",
     "nesterov": "nesterov",

@@ -1,4 +1,4 @@
-"""Find what a cluster with the chart's defaults refuses in the pod templates of a job. Pure.
+"""Find what a cluster with the Helm chart's defaults would refuse in the pod templates of a job, without any I/O.
 
 The command line uses this to check a manifest without a cluster. It builds the pods as the operator would.
 """
@@ -27,7 +27,7 @@ def template_faults(job: FederatedJob) -> Iterator[Problem]:
 
 
 def cluster_demands(job: FederatedJob) -> Iterator[Problem]:
-    """Yield all that each template has to change, unless the chart has other values."""
+    """Yield the changes that the chart's defaults demand of each template: for pod security, and missing fields."""
     for field, pod in _pods(job):
         if isinstance(pod, ValueError):
             yield Problem(field, str(pod))
@@ -44,21 +44,20 @@ def _pods(job: FederatedJob) -> Iterator[tuple[str, Document | ValueError]]:
     """Yield the field of each template with its pod, or with the reason why it has none."""
     metadata = job.metadata.model_copy(update={"uid": job.metadata.uid or "unsubmitted"})
     job = as_accepted(job.model_copy(update={"metadata": metadata}), Platform())
+    settings = JobSettings(pod_security="privileged")  # so that building refuses nothing that the callers report
     for field, role, index in _templates(job):
         try:
-            yield (
-                field,
-                build_pod(job, CreatePod(role=role, index=index, ordinal=0), JobSettings(pod_security="privileged")),
-            )
+            yield field, build_pod(job, CreatePod(role=role, index=index, ordinal=0), settings)
         except ValueError as error:
             yield field, error
 
 
 def _templates(job: FederatedJob) -> Iterator[tuple[str, PodRole, int]]:
+    """Yield the field of each template that is in use, with the role and index of its first pod."""
     if job.spec.aggregator.template:
         yield "spec.aggregator.template", PodRole.AGGREGATOR, 0
-    for position, (entry, group) in enumerate(groups_of(job)):
-        if group.template and entry.count:
-            yield f"spec.clientGroups[{position}].template", PodRole.CLIENT, entry.first
+    for position, (indices, group) in enumerate(groups_of(job)):
+        if group.template and indices.count:
+            yield f"spec.clientGroups[{position}].template", PodRole.CLIENT, indices.first
     if job.spec.evaluation.template and (needs_evaluator(job) or job.spec.serve.replicas):
         yield "spec.evaluation.template", PodRole.EVALUATOR, 0

@@ -1,4 +1,8 @@
-"""Client of the API server, with login, retries and limited concurrency."""
+"""The operator's client of the Kubernetes API server, with login, retries and limited concurrency.
+
+Objects are plain JSON *documents*. A *flow* is all requests with the same verb, kind and namespace. A *ticket* holds a
+login's current credentials.
+"""
 
 import asyncio
 import json
@@ -99,9 +103,10 @@ async def log_in(kubeconfig: str | None, context: str | None) -> Login:
     is_named = kubeconfig or context or os.environ.get("KUBECONFIG")
     uses_account = os.environ.get(IN_CLUSTER_VARIABLE) and not is_named
     authenticator = Authenticator(service_account() if uses_account else find_profile(kubeconfig, context))
-    if (proxy := authenticator.proxy) and proxy.is_socks and not (proxy.user + proxy.password).isascii():
-        raise LoginError(f"the operator's user and password for {proxy.url} must be ASCII; use others")  # python-socks
-    return _KubectlLogin(_configuration(authenticator), None, authenticator)
+    proxy = authenticator.proxy
+    if proxy and proxy.is_socks and not (proxy.user + proxy.password).isascii():  # a limit of python-socks
+        raise LoginError(f"the operator's user and password for {proxy.url} must be ASCII; use others")
+    return _KubectlLogin(_configuration(authenticator), loader=None, authenticator=authenticator)
 
 
 def _configuration(authenticator: Authenticator) -> Configuration:
@@ -123,11 +128,14 @@ def _configuration(authenticator: Authenticator) -> Configuration:
         settings.proxy = proxy.url
         settings.proxy_headers = proxy.headers
     if tls.certificate:
-        settings.cert_file, settings.key_file = (
-            FileOrData({"data": pem}, None, "data", base64_file_content=False).as_file()  # type: ignore[no-untyped-call] # as above
-            for pem in (tls.certificate, tls.key)
-        )
+        settings.cert_file = _as_file(tls.certificate)
+        settings.key_file = _as_file(tls.key)
     return cast("Configuration", settings)
+
+
+def _as_file(pem: bytes) -> Any:
+    """Return the path of a temporary file with some data, since the library takes certificates only as files."""
+    return FileOrData({"data": pem}, None, "data", base64_file_content=False).as_file()  # type: ignore[no-untyped-call] # as above
 
 
 DEADLINE_SECONDS: Final = 15.0
@@ -141,7 +149,7 @@ FIRST_PAUSE_SECONDS: Final = 0.1
 MAX_PAUSE_SECONDS: Final = 2.0
 PAGE: Final = 500
 FLOW_LIMIT: Final = 8
-"""Requests at once with the same verb, kind and namespace: a hanging admission webhook must not block all others."""
+"""The concurrent requests of one flow, so that a hanging admission webhook cannot block all other flows."""
 METHODS: Final = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
 """HTTP methods by verb, as in RBAC."""
 
@@ -161,6 +169,7 @@ class KubeClient:
     def __init__(self, login: Login, *, at_once: int = 20) -> None:
         self._login = login
         self._has_own_session = isinstance(login, _KubectlLogin)
+        """True if the login's session adds and renews the credentials; otherwise this client does."""
         self._client = ApiClient(Configuration() if self._has_own_session else login.configuration)
         self._in_flight = asyncio.Semaphore(at_once)
         self._flows = WeakValueDictionary[tuple[str, Kind | None, str | None], asyncio.Semaphore]()
@@ -183,13 +192,18 @@ class KubeClient:
     ) -> list[Document]:
         """Return the current objects of a namespace, or of all namespaces, that match the selectors, up to a limit."""
         objects: list[Document] = []
-        proceed = ""
+        continue_token = ""
         while True:
-            query = {"limit": str(limit or PAGE), "labelSelector": labels, "fieldSelector": fields, "continue": proceed}
+            query = {
+                "limit": str(limit or PAGE),
+                "labelSelector": labels,
+                "fieldSelector": fields,
+                "continue": continue_token,
+            }
             answer = await self._request("list", kind, namespace, query=query)
             objects += entries(answer.get("items"))
-            proceed = text(meta(answer).get("continue"))
-            if not proceed or limit is not None:
+            continue_token = text(meta(answer).get("continue"))
+            if not continue_token or limit is not None:
                 return objects
 
     async def create(self, kind: Kind, namespace: str, document: Document, *, dry_run: bool = False) -> Document:
@@ -211,9 +225,12 @@ class KubeClient:
 
     async def annotate(self, kind: Kind, key: JobKey, name: str, value: str, *, is_first: bool) -> Document:
         """Set an annotation of the object with this unique id; ``is_first`` if it has none."""
-        path, added = ("", {name: value}) if is_first else (f"/{name.replace('/', '~1')}", value)
         patch: list[Document] = [{"op": "test", "path": "/metadata/uid", "value": key.uid}]
-        patch.append({"op": "add", "path": f"/metadata/annotations{path}", "value": added})
+        if is_first:
+            patch.append({"op": "add", "path": "/metadata/annotations", "value": {name: value}})
+        else:
+            escaped_name = name.replace("/", "~1")  # for a JSON pointer
+            patch.append({"op": "add", "path": f"/metadata/annotations/{escaped_name}", "value": value})
         return await self._request("patch", kind, key.namespace, key.name, body=patch)
 
     async def delete(
@@ -241,7 +258,7 @@ class KubeClient:
     async def schemas(self, group_version: str) -> Document:
         """Return the OpenAPI schemas of an API group by name. By default, every account may read them."""
         flow = self._flows.setdefault(("get", None, None), asyncio.Semaphore(FLOW_LIMIT))
-        answer = await self._retried(flow, "get", f"/openapi/v3/apis/{group_version}", None, None)
+        answer = await self._retried(flow, "get", f"/openapi/v3/apis/{group_version}", query=None, body=None)
         return as_object(as_object(answer.get("components")).get("schemas"))
 
     async def _request(
@@ -255,13 +272,13 @@ class KubeClient:
         wanted = {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
         loop = asyncio.get_running_loop()
-        spent = 0.0
-        asked = 0.0
+        spent = 0.0  # seconds in requests; tenacity counts the pauses between them, as idle_for
+        retry_after = 0.0
         problem = "no answer"
         backoff = wait_exponential(FIRST_PAUSE_SECONDS, max=MAX_PAUSE_SECONDS)
         retrying = AsyncRetrying(
             retry=retry_always,
-            wait=lambda state: max(backoff(state) * random.uniform(0.5, 1.0), asked),  # noqa: S311 - jitter
+            wait=lambda state: max(backoff(state) * random.uniform(0.5, 1.0), retry_after),  # noqa: S311 - jitter
             stop=lambda state: spent + state.idle_for + state.upcoming_sleep >= DEADLINE_SECONDS,
             retry_error_callback=lambda _: None,
         )
@@ -275,10 +292,11 @@ class KubeClient:
             # A timeout has no message, so report the previous failure.
             fallback = f"{METHODS[verb]} {path}: status {status}" if status else problem
             problem = text(answer.get("message"))[:MAX_MESSAGE] or fallback
-            if 0 < status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
+            is_transient = status in (0, HTTPStatus.TOO_MANY_REQUESTS) or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+            if not is_transient:
                 raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
             spent = spent + loop.time() - began
-            asked = _retry_after(headers)
+            retry_after = _retry_after(headers)
             attempt.retry_state.set_result(status)  # tenacity would keep an exception, and so the body, alive
         raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
 
@@ -286,7 +304,8 @@ class KubeClient:
         try:
             async with asyncio.timeout(seconds):
                 response = await self._send(verb, url, body)
-                if response[0] == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
+                status, _, _ = response
+                if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
                     if not self._has_own_session:
                         await self._login.renew()
                     return await self._send(verb, url, body)
@@ -318,11 +337,12 @@ class KubeClient:
 def _document(raw: bytes | None) -> Document:
     """Parse a body; anything but a JSON object, such as a proxy's error page, counts as an empty one."""
     try:
-        return as_object(json.loads(cut(raw or b"{}")))
+        return as_object(json.loads(cut(raw or b"{}")))  # `cut` removes what is nested too deeply
     except ValueError:
         return {}
 
 
 def _retry_after(headers: Mapping[str, Any]) -> float:
+    """Return the seconds in ``Retry-After``; 0 if it is missing, a date, or has more than five digits."""
     value = str(headers.get("Retry-After", ""))
     return float(value) if value.isascii() and value.isdigit() and len(value) < 6 else 0.0

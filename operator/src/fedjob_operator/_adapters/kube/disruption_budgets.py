@@ -1,4 +1,8 @@
-"""Create and delete the PodDisruptionBudgets of a job. The job never waits for them."""
+"""Create and delete the PodDisruptionBudgets of a job's aggregators and model servers.
+
+A background task does this, so the job never waits for them. A *leftover* is a budget with this job's name in its
+labels that has lost its owner, as after a restore from a backup.
+"""
 
 import asyncio
 import logging
@@ -46,6 +50,7 @@ class DisruptionBudgets:
         """The budgets that were wanted at the last success; ``None`` before it."""
         self._changed = asyncio.Event()
         self._has_warned = False
+        """True while the API server refuses the budgets. They are then tried only every `CHECK_SECONDS`."""
 
     def notice(self, job: FederatedJob) -> None:
         """Start a check if a new status needs other budgets."""
@@ -53,18 +58,21 @@ class DisruptionBudgets:
             self._changed.set()
 
     async def run(self, newest: Callable[[], FederatedJob | None]) -> None:
-        """Follow the job until cancelled."""
+        """Keep the budgets up to date until cancelled. ``newest`` returns the job's latest version, if it is known."""
         while True:
             self._changed.clear()
             if (job := newest()) is None or not await self.keep(job):
                 await asyncio.sleep(RETRY_SECONDS)
-            elif self._has_warned or disruption_budgets(newest() or job) == self._kept:
+                continue
+            # The job may have changed during the requests, and then needs another pass at once.
+            if self._has_warned or disruption_budgets(newest() or job) == self._kept:
                 await wait_while(lambda: not self._changed.is_set(), self._changed, CHECK_SECONDS)
 
     async def keep(self, job: FederatedJob) -> bool:
         """Bring the budgets up to date; return false if that is worth another try soon."""
         wanted = disruption_budgets(job)
-        may_be_left = self._kept is None and (job.spec.aggregator.replicas > 1 or job.status.serving is not None)
+        may_have_had_budgets = job.spec.aggregator.replicas > 1 or job.status.serving is not None
+        may_be_left = self._kept is None and may_have_had_budgets  # by an earlier operator
         try:
             if wanted or self._kept or may_be_left:
                 await self._write(job, wanted)
@@ -81,16 +89,20 @@ class DisruptionBudgets:
 
     async def _write(self, job: FederatedJob, wanted: dict[str, Document]) -> None:
         existing = await self.api.list(DISRUPTION_BUDGETS, self.key.namespace)
-        others = [budget for budget in existing if job_of(budget) is None and not is_leftover(budget, self.key.name)]
+        user_budgets = [
+            budget for budget in existing if job_of(budget) is None and not is_leftover(budget, self.key.name)
+        ]
         # The API server refuses to evict a pod with two budgets, so that of the user takes the place of ours.
         needed = {
             name_of(budget): budget
             for role, budget in wanted.items()
-            if not any(covers(other, self._pod_labels(job, role)) for other in others)
+            if not any(covers(user_budget, self._pod_labels(job, role)) for user_budget in user_budgets)
         }
         for budget in existing:
             is_ours = job_of(budget) == self.key or is_leftover(budget, self.key.name)
-            if needed.pop(name_of(budget), None) is None and is_ours:
+            if name_of(budget) in needed:
+                del needed[name_of(budget)]  # it need not be created
+            elif is_ours:
                 await self.api.delete(DISRUPTION_BUDGETS, self.key.namespace, name_of(budget), uid=uid_of(budget))
         for budget in needed.values():
             try:

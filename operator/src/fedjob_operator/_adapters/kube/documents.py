@@ -1,4 +1,4 @@
-"""Kubernetes objects as plain JSON documents, and their kinds. Pure.
+"""Kubernetes objects as plain JSON documents, and their kinds. Nothing here does I/O.
 
 The adapters read metadata through these functions, which take a missing or malformed field as empty.
 """
@@ -74,7 +74,8 @@ def label(document: Document, name: str) -> str:
 def job_of(document: Document) -> JobKey | None:
     """Return the FederatedJob that controls an object by its owner references, whatever the labels say."""
     for owner in entries(meta(document).get("ownerReferences")):
-        if owner.get("controller") is True and (owner.get("apiVersion"), owner.get("kind")) == (API_VERSION, KIND):
+        is_job = owner.get("apiVersion") == API_VERSION and owner.get("kind") == KIND
+        if is_job and owner.get("controller") is True:
             namespace = text(meta(document).get("namespace"))
             return JobKey(namespace=namespace, name=text(owner.get("name")), uid=text(owner.get("uid")))
     return None

@@ -1,4 +1,8 @@
-"""Kubernetes Events about jobs, shown by ``kubectl describe``; written after the status they report, best effort."""
+"""Write the Kubernetes Events about jobs that ``kubectl describe`` shows.
+
+After a new status is stored, `EventWriter.report` compares it with the previous one. Events are best effort: they are
+dropped if there are too many, or if the API server fails.
+"""
 
 import asyncio
 import hashlib
@@ -27,7 +31,9 @@ log = logging.getLogger(__name__)
 MAX_MESSAGE: Final = 1000
 """Longest message of an Event, in characters; the API server takes 1,024 bytes of ASCII."""
 MAX_WAITING: Final = 200
+"""The most Events, of all jobs, that may wait to be written."""
 BURST: Final = 20
+"""The most Events of one job within `WINDOW_SECONDS`."""
 WINDOW_SECONDS: Final = 600.0
 
 EXPECTED: Final = HEALTHY | UNREADY
@@ -54,7 +60,8 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
         reportable.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
     elif after.reason != before.reason and reason not in EXPECTED:
         reportable.append(Change(reason=reason, message=message, is_warning=True))
-    stops = {stop.reason: stop for stop in after.stopped_pods or () if stop not in (before.stopped_pods or ())}
+    new_stops = [stop for stop in after.stopped_pods or () if stop not in (before.stopped_pods or ())]
+    stops = {stop.reason: stop for stop in new_stops}  # one for each reason
     reportable += [Change(reason=stop.reason, message=stop_message(stop), is_warning=True) for stop in stops.values()]
     lost = sorted(set(after.clients.lost_indices) - set(before.clients.lost_indices))
     if lost:
@@ -62,12 +69,15 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
         reportable.append(Change(reason=Reason.CLIENT_LOST, message=text, is_warning=True))
     now = after.current_round
     then = before.current_round
+    # A round is retried in a further attempt, or with a new selection of clients, a resample.
     if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
         text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
         reportable.append(Change(reason="RoundRetried", message=text, is_warning=True))
-    use, earlier = (status.condition(ConditionType.GPUS_USED) for status in (after, before))
-    if use and use.reason == Reason.GPU_UNUSED and (earlier is None or earlier.reason != use.reason):
-        reportable.append(Change(reason=use.reason, message=use.message, is_warning=True))
+    gpus = after.condition(ConditionType.GPUS_USED)
+    gpus_before = before.condition(ConditionType.GPUS_USED)
+    were_gpus_unused = gpus_before is not None and gpus_before.reason == Reason.GPU_UNUSED
+    if gpus and gpus.reason == Reason.GPU_UNUSED and not were_gpus_unused:
+        reportable.append(Change(reason=gpus.reason, message=gpus.message, is_warning=True))
     ignored_edit = edit_warning(after)
     if ignored_edit and ignored_edit != edit_warning(before):
         reportable.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
@@ -85,7 +95,7 @@ class EventWriter:
 
     def __post_init__(self) -> None:
         self._writing: set[asyncio.Task[None]] = set()
-        self._turn = asyncio.Lock()
+        self._one_at_a_time = asyncio.Lock()
         self._recent: deque[tuple[datetime, str]] = deque()
         """Times of the Events of the last minutes, and the unique ids of their jobs."""
 
@@ -110,7 +120,7 @@ class EventWriter:
 
     async def _write(self, document: Document) -> None:
         try:
-            async with self._turn:  # keeps their order
+            async with self._one_at_a_time:  # keeps their order
                 await self.api.create(EVENTS, document["metadata"]["namespace"], document)
         except ApiError as error:
             log.debug("failed to write an Event: %s", error)
@@ -119,7 +129,11 @@ class EventWriter:
             metrics.EVENTS.labels("written").inc()
 
     def _has_room(self, job_uid: str, now: datetime) -> bool:
-        while self._recent and (now - self._recent[0][0]).total_seconds() >= WINDOW_SECONDS:
+        """Return whether a job may have another Event now, and count it if so."""
+        while self._recent:
+            oldest, _ = self._recent[0]
+            if (now - oldest).total_seconds() < WINDOW_SECONDS:
+                break
             self._recent.popleft()
         if sum(uid == job_uid for _, uid in self._recent) >= BURST:
             return False

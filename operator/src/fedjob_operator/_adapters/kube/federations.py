@@ -1,4 +1,8 @@
-"""Keep each Federation of a cluster in its own task, while this operator leads."""
+"""Reconcile each Federation resource of a cluster in an asyncio task of its own, while this operator is the leader.
+
+A Federation has a *hub*, the pod that its sites connect to. A `HubKeeper` does one pass over it, and says when the next
+is due. `JobKey` serves as the identity of a Federation here.
+"""
 
 import asyncio
 import logging
@@ -35,6 +39,7 @@ class Federations:
     """The supervisor of Federations. Events only wake a task, which then reads what it needs."""
 
     keep: Callable[[JobKey], HubKeeper]
+    """Creates the keeper of a Federation."""
 
     def __post_init__(self) -> None:
         self._watched: dict[str, _Watched] = {}
@@ -44,10 +49,12 @@ class Federations:
         """Process an event of a Federation."""
         key = JobKey(namespace=text(meta(document).get("namespace")), name=name_of(document), uid=uid_of(document))
         watched = self._watched.setdefault(key.uid, _Watched(key))
+        generation = meta(document).get("generation")
+        has_new_spec = watched.generation != generation  # our own writes of the status do not raise it
         if is_deleted and not self._is_leading:
             del self._watched[key.uid]
-        elif is_deleted or watched.generation != meta(document).get("generation"):  # not after our own status
-            watched.generation = meta(document).get("generation")
+        elif is_deleted or has_new_spec:
+            watched.generation = generation
             watched.changed.set()
             self._start(watched)
 
@@ -59,20 +66,17 @@ class Federations:
                 watched.changed.set()
 
     def listed_again(self) -> None:
-        """Do nothing: each pass reads its pod, so a lost event costs only seconds."""
+        """Ignore that the watch has started anew. Each pass reads its pod, so a lost event costs only seconds."""
 
     async def lead(self, leads: bool, seconds: float) -> list[str]:  # noqa: FBT001 - a callback
         """Start or stop all tasks; return the names of those that have not stopped within ``seconds``."""
         self._is_leading = leads
+        if not leads:
+            tasks = [watched.task for watched in self._watched.values() if watched.task]
+            return await cancel_all(tasks, seconds)
         for watched in self._watched.values():
             self._start(watched)
-        return (
-            []
-            if leads
-            else await cancel_all(
-                [federation.task for federation in self._watched.values() if federation.task], seconds
-            )
-        )
+        return []
 
     def _start(self, watched: _Watched) -> None:
         if self._is_leading and (watched.task is None or watched.task.done()):
@@ -94,7 +98,7 @@ class Federations:
                 level = logging.DEBUG if is_race else logging.WARNING
                 is_bug = not isinstance(error, ApiError)
                 log.log(level, message, watched.key, seconds, error, exc_info=is_bug and failures == 1)
-            if seconds is None:
+            if seconds is None:  # the Federation is gone
                 break
             await wait_while(lambda: not watched.changed.is_set(), watched.changed, seconds)
         self._watched.pop(watched.key.uid, None)

@@ -3,6 +3,8 @@
 A pod's status does not show that a volume cannot be mounted: it stays in ``ContainerCreating``. For an unprovisioned
 volume, the scheduler often reports nothing. So after a delay, the warnings about the pod or its claims are read from
 its Events, at a limited rate. The Events of a pod that was stopped without a reason are read once.
+
+A pod that has not started is *held up*, and *overdue* after that delay. A *look* is one check of its Events.
 """
 
 import asyncio
@@ -52,7 +54,7 @@ _REASONS: Final = MappingProxyType(
 )
 """Reasons of Events by kubelet and volume controller about a pod that cannot start."""
 _STATE_REMEDY: Final = "spec.clientState chooses its storageClassName, or does without it"
-"""The job may have got this claim without asking for it."""
+"""A hint for the claim of a client's state, which a job may have got by default."""
 _NO_CLASS: Final = "it has no StorageClass, so nothing provisions it; name one, or make one the default of the cluster"
 _SUMMARY: Final = "Unable to attach or mount volumes"
 """Start of Events that name the missing volumes but not the cause."""
@@ -63,8 +65,11 @@ def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
     newest = max(events, key=_relevance, default={})
     # The API server has filled in the default class, if there is one. Without a class, Kubernetes gives no warning.
     lacks_class = "spec" in claim and not as_object(claim["spec"]).get("storageClassName")
-    why = text(newest.get("message")) or (_NO_CLASS if lacks_class else "it is being provisioned")
-    remedy = f" ({_STATE_REMEDY})" if name_of(claim).rpartition("-")[0].endswith(STATE_VOLUME) else ""
+    likely_cause = _NO_CLASS if lacks_class else "it is being provisioned"
+    why = text(newest.get("message")) or likely_cause
+    name_without_index, _, _ = name_of(claim).rpartition("-")
+    is_client_state = name_without_index.endswith(STATE_VOLUME)
+    remedy = f" ({_STATE_REMEDY})" if is_client_state else ""
     message = one_line(f"the volume claim {name_of(claim)} has no volume yet{remedy}: {why}")
     return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
 
@@ -81,6 +86,7 @@ def waiting_from_events(events: Iterable[Document]) -> Cause | None:
 
 
 def _relevance(event: Document) -> tuple[bool, datetime]:
+    """Return a sort key that prefers Events which name a cause, and among those the newest."""
     times = (
         event.get("lastTimestamp"),
         as_object(event.get("series")).get("lastObservedTime"),
@@ -88,7 +94,8 @@ def _relevance(event: Document) -> tuple[bool, datetime]:
         meta(event).get("creationTimestamp"),
     )
     last = max((moment for value in times if (moment := time(value))), default=EPOCH)
-    return not text(event.get("message")).startswith(_SUMMARY), last
+    names_cause = not text(event.get("message")).startswith(_SUMMARY)
+    return names_cause, last
 
 
 @dataclass(eq=False)
@@ -123,8 +130,10 @@ class HoldUps:
                     events = await self.api.list(EVENTS, self.cache.key.namespace, fields=fields, limit=EVENTS_PER_POD)
                 except ApiError as error:
                     log.warning("cannot list the Events of a pod that was stopped: %s", error)
-                why = stop_from_events(events)
-                self.cache.explain_stop(uid, why and replace(why, message=one_line(why.message)))
+                cause = stop_from_events(events)
+                if cause:
+                    cause = replace(cause, message=one_line(cause.message))
+                self.cache.explain_stop(uid, cause)
 
     async def _explain_hold_ups(self) -> None:
         while True:
@@ -141,7 +150,8 @@ class HoldUps:
                 pause = min(PAUSE_SECONDS * max(1, *self._looks.values()), MAX_PAUSE_SECONDS)
             except ApiError as error:
                 is_refused = isinstance(error, ApiRefusedError)
-                if not (is_refused and self._was_refused):
+                is_repeated_refusal = is_refused and self._was_refused
+                if not is_repeated_refusal:
                     log.warning("cannot list the Events of pods that do not start: %s", error)
                 self._was_refused |= is_refused
                 pause = MAX_PAUSE_SECONDS if is_refused else PAUSE_SECONDS
@@ -165,4 +175,6 @@ async def explain(api: KubeClient, namespace: str, pod: HeldUp) -> Cause | None:
         claim = await api.get(CLAIMS, namespace, name)
         if claim is not None and as_object(claim.get("status")).get("phase") == "Pending":
             return unprovisioned(claim, await warnings(uid_of(claim)))
-    return None if pod.claims else waiting_from_events(await warnings(pod.uid))
+    if pod.claims:  # they are listed only for a pod without a node, about which no kubelet has warned yet
+        return None
+    return waiting_from_events(await warnings(pod.uid))

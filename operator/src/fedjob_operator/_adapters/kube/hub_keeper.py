@@ -1,8 +1,8 @@
 """One pass over a Federation: observe its hub, write the status, and take the next step.
 
 The hub is the pod that the federation's sites connect to. A step creates or deletes that pod, or updates its list of
-sites. The operator runs one `HubKeeper` for each Federation. The choice of the step is a pure function of the decision;
-this module does the I/O.
+sites, its *members*. The operator runs one `HubKeeper` for each Federation. The pure function `next_step` chooses the
+step; this module does the I/O. A *revision* identifies an object's wanted content, and so shows when it is outdated.
 """
 
 import logging
@@ -87,7 +87,7 @@ class HubKeeper:
         self._api = self.hubs.api
         self._namespace = self.key.namespace
         self._checked: tuple[int, datetime] | None = None
-        """Generation and time for which the objects beside the pod were in place."""
+        """The generation and the time at which claim, Secret, NetworkPolicy and Service were last all in place."""
 
     async def reconcile(self) -> float | None:
         """Return the seconds until the next pass, or ``None`` if the Federation is gone; may raise `ApiError`."""
@@ -120,7 +120,8 @@ class HubKeeper:
             wanted = _pod_of(objects)
             seen = replace(seen, is_outdated=pod is not None and revision_of(pod) != revision_of(wanted))
             self._check_ours(PODS, pod)
-            await self._prepare(objects, is_urgent=seen.view is None)
+            has_hub_answered = seen.view is not None
+            await self._prepare(objects, is_urgent=not has_hub_answered)
             await self._change_pod(next_step(federation, seen, self.clock()), pod, objects)
         except _RefusedError as error:
             return replace(seen, refusal=error.obstacle)
@@ -132,15 +133,18 @@ class HubKeeper:
         return seen
 
     async def _explained(self, pod: Document) -> PodView:
+        """Describe the hub's pod. If it takes long to start, add the reason from the Events."""
         view = hub_view(pod)
         held = hub_held_up(pod)
         if held is None or self.clock() - held.since < PATIENCE:
             return view
-        return replace(view, waiting=await explain(self._api, self._namespace, held) or view.waiting)
+        cause = await explain(self._api, self._namespace, held)
+        return replace(view, waiting=cause or view.waiting)
 
     async def _call(self, seen: HubObservation, access: HubAccess, members: Members | None = None) -> HubObservation:
         """Add the hub's view, after setting its members if any are given."""
-        method, path = ("PUT", SITES_PATH) if members else ("GET", FEDERATION_PATH)
+        method = "PUT" if members else "GET"
+        path = SITES_PATH if members else FEDERATION_PATH
         body = members.model_dump_json(by_alias=True) if members else None
         try:
             raw = await call_peer(self.hubs.session, access, method, path, body=body)
@@ -152,10 +156,11 @@ class HubKeeper:
         if step not in (HubStep.CREATE_POD, HubStep.DELETE_POD):
             return
         wanted = objects.pod_with(await settings_in(self._api, self._namespace, self.settings))
+        # A dry run first, so that a working hub is not deleted for a pod that the cluster would refuse.
         try:
             await self._api.create(PODS, self._namespace, wanted, dry_run=True)
         except ApiRefusedError as error:
-            if not (error.is_conflict or _is_quota(error)):  # the present pod holds the name and its share
+            if not (error.is_conflict or _is_quota(error)):  # the present pod still has the name, and uses quota
                 raise _RefusedError(Reason.INVALID_POD_TEMPLATE, str(error)) from error
         log.info("%s the hub of federation %s", "replacing" if pod else "starting", self.key)
         if pod:  # never by force: it may still write to the volume
@@ -164,18 +169,19 @@ class HubKeeper:
             await self._api.create(PODS, self._namespace, wanted)
 
     async def _prepare(self, objects: HubObjects, *, is_urgent: bool) -> None:
-        """Put the objects beside the pod in place."""
+        """Put claim, Secret, NetworkPolicy and Service in place. Unless that is urgent, a recent check is enough."""
         federation = objects.federation
         now = self.clock()
-        checked = self._checked
-        if checked and checked[0] == federation.metadata.generation and now - checked[1] < RECHECK and not is_urgent:
-            return
+        if self._checked and not is_urgent:
+            checked_generation, checked_at = self._checked
+            if checked_generation == federation.metadata.generation and now - checked_at < RECHECK:
+                return
         self._checked = None
         await self._keep_claim(objects)
         try:
             await self._api.create(SECRETS, self._namespace, objects.secret())  # there is no permission to read it
         except ApiRefusedError as error:
-            # A full quota also refuses a Secret that exists. If it does not, the pod names it.
+            # A full quota also refuses a Secret that exists. If it is really missing, the pod's status will say so.
             if not (error.is_conflict or _is_quota(error)):
                 raise
         if self.settings.network is not None:
@@ -185,21 +191,22 @@ class HubKeeper:
 
     async def _keep_claim(self, objects: HubObjects) -> None:
         name = objects.names.claim
-        known = objects.federation.status.hub
-        is_given = objects.federation.spec.storage.claim_name is not None
+        hub_status = objects.federation.status.hub
+        has_run_before = bool(hub_status and hub_status.id)
+        is_users_claim = objects.federation.spec.storage.claim_name is not None
         existing = await self._api.get(CLAIMS, self._namespace, name)
         if existing and meta(existing).get("deletionTimestamp"):
             raise _RefusedError(
                 Reason.VOLUME_UNAVAILABLE, f"claim {name} is being deleted, with the hub's key and sites"
             )
-        if existing and not is_given:
+        if existing and not is_users_claim:
             self._check_ours(CLAIMS, existing)
         if existing:
             return
-        if known and known.id:  # an empty volume would silently begin another federation
+        if has_run_before:  # an empty volume would silently begin another federation
             remedy = "restore it, or create the Federation anew and invite all sites again"
             raise _RefusedError(Reason.VOLUME_UNAVAILABLE, f"claim {name} with the hub's key is gone; {remedy}")
-        if is_given:
+        if is_users_claim:
             raise _RefusedError(Reason.VOLUME_UNAVAILABLE, f"there is no claim {name}; create it")
         await self._api.create(CLAIMS, self._namespace, objects.claim())
 
@@ -214,10 +221,14 @@ class HubKeeper:
             await self._api.delete(kind, self._namespace, name_of(existing), uid=uid_of(existing))
         await self._api.create(kind, self._namespace, wanted)
 
-    def _check_ours(self, kind: Kind, found: Document | None) -> None:
-        if found and (label(found, MANAGED_BY_LABEL), label(found, FEDERATION_LABEL)) != (MANAGER, self.key.name):
+    def _check_ours(self, kind: Kind, existing: Document | None) -> None:
+        """Refuse an object that has the name of one of the hub's, but not its labels."""
+        if not existing:
+            return
+        is_ours = label(existing, MANAGED_BY_LABEL) == MANAGER and label(existing, FEDERATION_LABEL) == self.key.name
+        if not is_ours:
             remedy = "create the Federation with storage.claimName to use it" if kind is CLAIMS else "delete it"
-            message = f"{kind.plural}/{name_of(found)} was not made for this hub; {remedy}, or choose another name"
+            message = f"{kind.plural}/{name_of(existing)} was not made for this hub; {remedy}, or choose another name"
             raise _RefusedError(HubReason.OBJECT_REFUSED, message)
 
     async def _report_invalid(self, document: Document, error: ValidationError | UnreadableJobError) -> None:

@@ -37,12 +37,12 @@ def is_owned(document: Document, federation: Federation) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hubs:
-    """The operator's way to all hubs. Its coroutines raise `CallError`."""
+    """Finds the hubs of all Federations. Its coroutines raise `CallError`."""
 
     api: KubeClient
     session: aiohttp.ClientSession
     key_of: Callable[[str], str] = field(repr=False)
-    """Returns the key of a Federation from its unique id."""
+    """Returns a Federation's secret key from its unique id. The hub's token and certificate are derived from it."""
     proxy: str | None = None
     """The API server, if pods are reached through it."""
 
@@ -50,7 +50,8 @@ class Hubs:
         """Return the adapter of a job. It finds only the Federations of the job's namespace."""
 
         def via(url: str) -> str:
-            return url if url.startswith(f"{self.proxy}/") else through_api_server(str(self.proxy), pods.cache, url)
+            is_proxied_already = url.startswith(f"{self.proxy}/")  # as the hub's is, but not an aggregator's
+            return url if is_proxied_already else through_api_server(str(self.proxy), pods.cache, url)
 
         return HttpHub(
             self.session,
@@ -61,7 +62,10 @@ class Hubs:
         )
 
     async def find(self, namespace: str, name: str) -> HubAccess:
-        """Return the access to a hub, once it has the members of its spec: a job's list of sites stays fixed."""
+        """Return the address and credential of a hub, if its Federation has no problem.
+
+        That includes that the hub knows all sites of the spec, since a job's list of sites cannot grow later.
+        """
         try:
             document = await self.api.get(FEDERATIONS, namespace, name)
             if document is None or meta(document).get("deletionTimestamp"):
@@ -90,7 +94,10 @@ class Hubs:
         return HubAccess(url=url, token=admin_token(key), authority=Authority(key).certificate())
 
     async def code(self, job: FederatedJob) -> bytes:
-        """Return the archive of ``spec.code``. By its digest, a job gets only content that its author knows."""
+        """Return the archive of ``spec.code``.
+
+        It has to match the spec's digest, so that a job cannot publish a ConfigMap that its author does not know.
+        """
         code = job.spec.code
         remedy = "submit the job again with `fedjob submit --replace`"
         if code is None:

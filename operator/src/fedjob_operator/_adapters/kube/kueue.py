@@ -1,11 +1,13 @@
-"""Kueue's limit on the shapes of pods in a group. Beyond it, pods would wait without a Workload or an Event.
+"""Check a job against Kueue's limit on the shapes of pods in a group.
+
+Kueue is a queue that can admit a job's pods together, as one *Workload*. Pods have the same *shape* if their resources
+and placement are equal. With too many shapes, they would wait forever, without a Workload or an Event.
 
 The cluster supplies both numbers, since they depend on Kueue's version and on other admission plugins. Kueue's webhook
 names the shape of a pod in a dry run, and the schema of Workloads has the limit.
 """
 
 import asyncio
-from functools import reduce
 from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
@@ -23,7 +25,7 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._ports import CallError
 
 LOWEST_LIMIT: Final = 8
-"""Number of shapes that needs no check."""
+"""A job with at most so many shapes needs no check."""
 SHAPE_ANNOTATION: Final = "kueue.x-k8s.io/role-hash"
 FAST_ANNOTATION: Final = "kueue.x-k8s.io/pod-group-fast-admission"
 """With ``true``, Kueue takes the first pod for the shape of all."""
@@ -35,11 +37,15 @@ async def shape_problem(api: KubeClient, job: FederatedJob, settings: JobSetting
     Raises:
         CallError: The API server is unavailable.
     """
-    if not is_admitted_together(job) or len(samples := _samples(job)) <= LOWEST_LIMIT:
+    if not is_admitted_together(job):
+        return None
+    samples = _samples(job)
+    if len(samples) <= LOWEST_LIMIT:
         return None
     try:
         pods = [build_pod(job, action, settings) for action in samples]
-        count = _most_shapes(await asyncio.gather(*(_dry_run(api, job.metadata.namespace, pod) for pod in pods)))
+        annotated_pods = await asyncio.gather(*(_dry_run(api, job.metadata.namespace, pod) for pod in pods))
+        count = _most_shapes(annotated_pods)
         limit = await _limit(api) if count > LOWEST_LIMIT else None
     except ApiError as error:
         raise CallError(f"Kueue's limit cannot be checked: {error}") from error
@@ -52,9 +58,12 @@ async def shape_problem(api: KubeClient, job: FederatedJob, settings: JobSetting
 
 
 def _samples(job: FederatedJob) -> list[CreatePod]:
-    slots = [(PodRole.CLIENT, entry.first) for entry, group in groups_of(job) if group.replicas]
-    slots += [(PodRole.EVALUATOR, 0)] if needs_evaluator(job) else []
-    return [CreatePod(role=role, index=index, ordinal=0) for role, index in slots]
+    """Return the first pod of each client group, and the evaluator: all that can differ in shape."""
+    first_indices = [indices.first for indices, group in groups_of(job) if group.replicas]
+    samples = [CreatePod(role=PodRole.CLIENT, index=index, ordinal=0) for index in first_indices]
+    if needs_evaluator(job):
+        samples.append(CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0))
+    return samples
 
 
 async def _dry_run(api: KubeClient, namespace: str, pod: Document) -> Document:
@@ -78,9 +87,10 @@ def _most_shapes(pods: list[Document]) -> int:
 async def _limit(api: KubeClient) -> int | None:
     for version in ("v1beta2", "v1beta1"):
         try:
-            schemas = await api.schemas(f"kueue.x-k8s.io/{version}")
+            schema = await api.schemas(f"kueue.x-k8s.io/{version}")
         except ApiRefusedError:
             continue
-        path = (f"io.x-k8s.kueue.{version}.Workload", "properties", "spec", "properties", "podSets")
-        return reduce(lambda schema, key: as_object(schema.get(key)), path, schemas).get("maxItems")
+        for key in (f"io.x-k8s.kueue.{version}.Workload", "properties", "spec", "properties", "podSets"):
+            schema = as_object(schema.get(key))
+        return schema.get("maxItems")
     return None

@@ -1,7 +1,7 @@
 """Leader election by a Lease: its holder drives the jobs.
 
-Two operators that both believe they hold it do no harm, since terms and resource versions fence one of them off; they
-would only slow each other down.
+Two operators that both believe they hold it would only slow each other down. Resource versions keep them from
+overwriting a status, and aggregators ignore the one with the lower *term*, a number that rises with each takeover.
 
 The Kubernetes client's election is not used: it neither releases the Lease nor has a timeout for requests.
 """
@@ -27,6 +27,7 @@ RENEW_SECONDS: Final = 5.0
 WAIT_SECONDS: Final = 1.0
 """Interval at which other operators read the Lease, and so the time to take over a released one."""
 LOOK_SECONDS: Final = 3.0
+"""The time limit of one attempt to acquire or renew the Lease."""
 RETRY_SECONDS: Final = 1.0
 GIVE_UP_SECONDS: Final = 10.0
 """Time without a renewal after which the holder stops, before another operator may start."""
@@ -50,9 +51,11 @@ class LeaseKeeper:
     def __post_init__(self) -> None:
         self._renewed_at = 0.0
         self._settled_at: float | None = None
+        """The last time at which the holder was known, or the API server was unavailable."""
         self._version = ""
         self._looked_at: float | None = None
         self._expires_at = 0.0
+        """For another operator's Lease: its last version, when we read it, and when it ends by our clock."""
         self._written: Document | None = None
         """The Lease as last written by this operator."""
         self.is_held: bool | None = None
@@ -72,7 +75,7 @@ class LeaseKeeper:
             started_at = self.monotonic()
             try:
                 async with asyncio.timeout(LOOK_SECONDS):
-                    holds = await self._look()
+                    holds = await self._acquire_or_renew()
             except (ApiError, TimeoutError) as error:
                 log.warning("cannot renew or read the Lease %s: %s", self.name, _reason(error))
                 if not isinstance(error, ApiRefusedError):
@@ -115,7 +118,7 @@ class LeaseKeeper:
             return RENEW_SECONDS * random.uniform(0.8, 1.0)  # noqa: S311 - jitter
         return min(WAIT_SECONDS, max(self._expires_at - self.monotonic(), 0.0))
 
-    async def _look(self) -> bool:
+    async def _acquire_or_renew(self) -> bool:
         """Renew or take the Lease if possible; return whether this operator holds it now."""
         if (written := self._written) is not None:
             # Renew in one request, which matters on a busy processor; if that fails, read the Lease the next time.
@@ -142,10 +145,11 @@ class LeaseKeeper:
         looked_at = self._looked_at
         self._looked_at = now
         if version_of(lease) != self._version:
-            # Renewed since the last check, so it is valid from then on at least.
+            # It was renewed at some time since our previous reading, so its duration is counted from that.
             self._version = version_of(lease)
             duration = integer(spec.get("leaseDurationSeconds")) or DURATION_SECONDS
-            self._expires_at = (now if looked_at is None else looked_at) + duration
+            earliest_renewal = now if looked_at is None else looked_at
+            self._expires_at = earliest_renewal + duration
         return now >= self._expires_at
 
     async def _take(self, lease: Document, spec: Document) -> bool:

@@ -1,4 +1,7 @@
-"""Read the LimitRanges that the default resources of pods depend on."""
+"""Adapt the default resources of pods, which the Helm chart sets, to the LimitRanges of their namespace.
+
+The operator does this before it builds pods, since the API server would refuse those outside of the ranges.
+"""
 
 import logging
 from functools import lru_cache
@@ -14,10 +17,12 @@ log = logging.getLogger(__name__)
 
 async def settings_in(api: KubeClient, namespace: str, settings: JobSettings) -> JobSettings:
     """Return the settings for the pods of a namespace. Raises `ApiUnavailableError`."""
-    if not (settings.client.resources or settings.aggregator.resources):
+    has_default_resources = bool(settings.client.resources or settings.aggregator.resources)
+    if not has_default_resources:
         return settings
     try:
-        return within(settings, await api.list(LIMIT_RANGES, namespace))
+        limit_ranges = await api.list(LIMIT_RANGES, namespace)
+        return within(settings, limit_ranges)
     except ApiRefusedError as error:
         _warn_once(namespace, str(error))
         return settings

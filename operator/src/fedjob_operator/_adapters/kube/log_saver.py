@@ -1,10 +1,11 @@
-"""Save the end of a pod's log before the pod is deleted.
+"""Save the end of a pod's log in a Secret before the pod is deleted.
 
-Ended pods cannot hold the logs: they block the deletion of their claims, and go with their nodes. Secrets can, and only
-those may read them who may also read the job's credentials. The operator may not read Secrets, so it remembers what it
-has written, and its successor begins new ones.
+Keeping ended pods would not do: they block the deletion of their claims, and vanish with their nodes. The aggregator's
+volume would not do either, since a token for the model can read it. A Secret is readable only for those who may also
+read the job's credentials.
 
-The aggregator's volume is no place for them either, since a model's token can read it.
+The operator may not read Secrets, so it remembers what it has written, and its successor begins new ones. A *program*
+is a role with an index, such as client 3; the logs of its successive pods share one key of a Secret.
 """
 
 import asyncio
@@ -44,7 +45,7 @@ _WITHOUT_LOG: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.BAD_REQUEST, HTTPStatus
 
 @dataclass(eq=False)
 class _Secret:
-    """One Secret with logs, as it is meant to be."""
+    """The wanted content of one Secret with logs, which the API server may not have yet."""
 
     suffix: str = field(default_factory=lambda: f"logs-{secrets.token_hex(4)}")
     data: dict[str, str] = field(default_factory=dict)
@@ -65,16 +66,16 @@ class LogSaver:
     def __post_init__(self) -> None:
         self._secrets: list[_Secret] = []
         self._reading = asyncio.Semaphore(READS_AT_ONCE)
-        self._under_way = 0
-        self._is_over = self._was_forbidden = self._has_warned = False
+        self._saves_in_progress = 0
+        self._has_job_finished = self._was_forbidden = self._has_warned = False
 
     async def save(self, job: FederatedJob, pod: PodView) -> None:
         """Save the log of a pod, or why it cannot be read. A failure must not keep the pod, so none is raised."""
         if pod.role is PodRole.AGGREGATOR and is_finished(job.status):
-            self._is_over = True
+            self._has_job_finished = True
             if job.status.completion_time and pod.since > job.status.completion_time:
                 return  # it only served the model, and would push the log of the rounds out
-        self._under_way += 1
+        self._saves_in_progress += 1
         try:
             if pod_log := await self._log(job, pod):
                 async with asyncio.timeout(WRITE_SECONDS):
@@ -84,8 +85,9 @@ class LogSaver:
             self._has_warned = True
             log.log(level, "cannot save the logs of deleted pods: %s", str(error) or "the API server is too slow")
         finally:
-            self._under_way -= 1
-            if self._is_over and not self._under_way:  # finished jobs may stay for years
+            self._saves_in_progress -= 1
+            # A finished job may stay for years, so free the memory of all that has been stored.
+            if self._has_job_finished and not self._saves_in_progress:
                 self._secrets = [secret for secret in self._secrets if secret.stored < secret.changes]
 
     async def _log(self, job: FederatedJob, pod: PodView) -> SavedLog | None:
@@ -96,7 +98,8 @@ class LogSaver:
                 text = (await self.read(pod)).text
         except LogRefusedError as error:
             is_forbidden = error.status == HTTPStatus.FORBIDDEN
-            if error.status in _WITHOUT_LOG or (is_forbidden and self._was_forbidden):
+            is_reported_already = is_forbidden and self._was_forbidden
+            if error.status in _WITHOUT_LOG or is_reported_already:
                 return None
             self._was_forbidden |= is_forbidden
             problem = "it may not get pods/log; see the chart's value rbac.podLogs" if is_forbidden else str(error)
@@ -123,7 +126,8 @@ class LogSaver:
             if not self._secrets or len(self._secrets[-1].data) >= PROGRAMS_PER_SECRET:
                 self._secrets.append(_Secret())
             secret = self._secrets[-1]
-        secret.data[key] = packed(newest([*(unpacked(secret.data[key]) if key in secret.data else ()), entry]))
+        earlier_entries = unpacked(secret.data[key]) if key in secret.data else ()
+        secret.data[key] = packed(newest([*earlier_entries, entry]))
         secret.changes += 1
         return secret
 
@@ -137,13 +141,13 @@ class LogSaver:
             changes = secret.changes
             name = unique_name(job, secret.suffix)
             document = owned(job, "v1", "Secret", name, type=SECRET_TYPE, data=dict(secret.data))
-            first, second = (
-                (self.api.replace, self.api.create) if secret.stored else (self.api.create, self.api.replace)
-            )
+            should_exist = secret.stored > 0
+            write = self.api.replace if should_exist else self.api.create
+            write_otherwise = self.api.create if should_exist else self.api.replace
             try:
-                await first(SECRETS, namespace, document)
+                await write(SECRETS, namespace, document)
             except ApiRefusedError as error:
                 if not (error.is_absent or error.is_conflict):  # somebody has deleted it, or an answer was lost
                     raise
-                await second(SECRETS, namespace, document)
+                await write_otherwise(SECRETS, namespace, document)
             secret.stored = changes

@@ -23,13 +23,16 @@ _WORKERS_SEED: Final = torch.empty((), dtype=torch.int64, device="cpu")
 
 def is_indexed(loader: Any) -> bool:
     """Return whether a loader only takes rows of tensors, and draws their order at its start."""
-    if in_whole_batches(loader) is loader:
+    is_plain_loader = in_whole_batches(loader) is not loader  # it returns any other loader unchanged
+    if not is_plain_loader:
         return False
-    return torch.default_generator not in (loader.generator, getattr(loader.sampler, "generator", None))
+    # The steps draw from the global generator too, so drawing the whole order ahead could change their numbers.
+    sampler_generator = getattr(loader.sampler, "generator", None)
+    return torch.default_generator not in (loader.generator, sampler_generator)
 
 
 def indexed_epoch(loader: Any) -> Iterator[Any]:
-    """Yield the batches of such a loader, with the same use of random numbers. Nothing else holds their memory."""
+    """Yield the batches of an indexed loader as copies, and draw the random numbers that iterating it would."""
     _WORKERS_SEED.random_(generator=loader.generator)
     order = _order(loader.sampler)
     size = loader.batch_size
@@ -40,16 +43,17 @@ def indexed_epoch(loader: Any) -> Iterator[Any]:
     row_bytes = sum(item.nbytes // (item.shape[0] or 1) for item in tensors)
     batch_bytes = max(1, size * row_bytes)
     batches_per_piece = max(1, GATHERED_BYTES // batch_bytes)
-    rows = size * batches_per_piece
-    for first in range(0, total, rows):
-        piece = order if rows >= total else order[first : first + rows]
-        sizes = [min(size, total - at) for at in range(first, min(total, first + rows), size)]
+    rows_per_piece = size * batches_per_piece
+    for first in range(0, total, rows_per_piece):
+        end = min(total, first + rows_per_piece)
+        piece = order if rows_per_piece >= total else order[first:end]
+        sizes = [min(size, total - start) for start in range(first, end, size)]
         parts = [item.index_select(0, piece).split_with_sizes(sizes) for item in tensors]
         yield from map(list, zip(*parts, strict=True))
 
 
 def _order(sampler: Any) -> Any:
-    """Return the rows of an epoch, for the usual shuffle without a list in between."""
+    """Return the row numbers of an epoch in the sampler's order. A plain shuffle is drawn directly, which is faster."""
     rows = len(sampler.data_source)
     generator = getattr(sampler, "generator", None)
     if generator is None or sampler.replacement or sampler.num_samples != rows:
@@ -60,13 +64,16 @@ def _order(sampler: Any) -> Any:
 
 
 def watched_epoch(loader: Iterable[Any], model: Any) -> Iterator[Any]:
-    """Yield the batches of any loader; raise `SettingsError` if it calls the module, which is not being trained."""
+    """Yield the batches of any loader; raise `SettingsError` if it calls the module.
+
+    Vectorizing trains copies of the weights, so such a loader would see those of the round's start in every step.
+    """
     layers = set(model.modules())
     end = object()
-    with _without(layers):
+    with _refusing_calls_of(layers):
         batches = iter(loader)
     while True:
-        with _without(layers):
+        with _refusing_calls_of(layers):
             batch = next(batches, end)
         if batch is end:
             return
@@ -74,7 +81,7 @@ def watched_epoch(loader: Iterable[Any], model: Any) -> Iterator[Any]:
 
 
 @contextmanager
-def _without(layers: set[Any]) -> Iterator[None]:
+def _refusing_calls_of(layers: set[Any]) -> Iterator[None]:
     def refuse(layer: Any, _: Any) -> None:
         if layer in layers:
             raise refusal("the loader calls the module while it is being trained")
@@ -84,7 +91,10 @@ def _without(layers: set[Any]) -> Iterator[None]:
 
 
 def described(batch: Any, tensors: list[Any]) -> Any:
-    """Return a value that is equal for batches which differ only in the values of their tensors; collect these."""
+    """Return a key that is equal for batches which differ only in the values of their tensors.
+
+    The batch's tensors are appended to ``tensors``.
+    """
     if isinstance(batch, torch.Tensor):
         if batch.layout != torch.strided or batch.is_nested:
             raise refusal("a batch has a sparse or nested tensor")
@@ -100,7 +110,7 @@ def described(batch: Any, tensors: list[Any]) -> Any:
 
 
 def copied(batch: Any) -> Any:
-    """Return a batch whose tensors share no memory. A loader may fill its own again."""
+    """Return a batch with copies of its tensors, since a loader may reuse their memory for the next batch."""
     if isinstance(batch, torch.Tensor):
         return batch.detach().clone().requires_grad_(batch.requires_grad)
     if isinstance(batch, list):

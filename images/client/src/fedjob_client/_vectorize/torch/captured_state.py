@@ -39,9 +39,10 @@ from fedjob_protocol._packages import is_our_module
 _FIRST_NAMES: Final = frozenset({"forward", "loss", "metrics", "model", "task", "backward", "setup_context"})
 """The names that the loop and autograd look up."""
 _UNCALLED: Final = frozenset({"__init__", "__new__", "__post_init__", "__setstate__", "__repr__", "__init_subclass__"})
-_LIBRARIES: Final = tuple({sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")})
+"""Special methods that a step does not call on an object that exists already."""
+_LIBRARY_FOLDERS: Final = tuple({sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")})
 _ATOMS: Final = frozenset({str, bytes, types.NoneType, types.EllipsisType, range, torch.dtype, torch.device})
-_BY_NAME: Final = frozenset({"getattr", "vars", "__dict__", "attrgetter", "asdict", "globals"})
+_REFLECTION: Final = frozenset({"getattr", "vars", "__dict__", "attrgetter", "asdict", "globals"})
 """With these, code reads attributes that it does not name."""
 _ENVIRONMENT: Final = frozenset({"environ", "getenv"})
 _OF_THE_CLIENT: Final = frozenset({"num_examples", "make_loader", "load_data", "data_path"})
@@ -49,6 +50,7 @@ _OF_THE_CLIENT: Final = frozenset({"num_examples", "make_loader", "load_data", "
 _PASSIVE: Final = frozenset({object, ABC, Generic, Stateful, ClientContext, TorchTrainer})
 """Classes whose code reads no other attributes in a step."""
 _OF_THE_HOST: Final = frozenset({"shared_data", *(name for name in TorchTrainer.BOOKKEEPING if name.startswith("_"))})
+"""Attributes that belong to fedjob. They are left out even if the user's code may read any attribute."""
 
 
 class _Name(str):
@@ -77,13 +79,13 @@ class _Same:
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """A trainer at one moment."""
+    """The state that a trainer's code can read, at one moment."""
 
     tokens: tuple[Any, ...]
     """Equal if the code does the same, apart from the values in `tensors`."""
     tensors: list[Any]
     positions: list[int]
-    """Of each tensor among the tokens."""
+    """For each tensor, the index in `tokens` at which its description begins."""
 
     def name_of(self, number: int) -> str:
         """Return the attribute that holds a tensor."""
@@ -93,13 +95,14 @@ class Reach:
         """Return an attribute that has changed since, if any has."""
         if self.tokens != later.tokens:
             pairs = enumerate(zip(self.tokens, later.tokens, strict=False))
-            at = next((at for at, (old, new) in pairs if old != new), min(len(self.tokens), len(later.tokens)))
-            return later.name_at(at)
+            common_length = min(len(self.tokens), len(later.tokens))
+            first_difference = next((at for at, (old, new) in pairs if old != new), common_length)
+            return later.name_at(first_difference)
         pairs = enumerate(zip(self.tensors, later.tensors, strict=True))
         return next((self.name_of(number) for number, (old, new) in pairs if old is not new), None)
 
     def name_at(self, position: int) -> str:
-        """Return the attribute that a token belongs to."""
+        """Return the attribute that a token belongs to: the nearest name at or before its position."""
         return next((str(item) for item in self.tokens[position::-1] if type(item) is _Name), "an attribute")
 
 
@@ -108,10 +111,11 @@ class Code:
     """The user's code that walks have found, for one class of trainer."""
 
     packages: frozenset[str]
-    """Those of the trainer's classes, which are the user's also if they are installed."""
+    """The packages that define the trainer's classes. They count as the user's even if they are installed."""
     names: set[str] = field(default_factory=lambda: set(_FIRST_NAMES))
+    """All names that occur in that code. An attribute with such a name may be read."""
     _names_of: dict[types.CodeType, tuple[str, ...]] = field(default_factory=dict)
-    _own: dict[str, bool] = field(default_factory=dict)
+    _is_user_by_module: dict[str, bool] = field(default_factory=dict)
     _classes: dict[type, list[type]] = field(default_factory=dict)
 
     @classmethod
@@ -129,7 +133,8 @@ class Code:
                 walk.value(trainer)
             except RecursionError as error:
                 raise refusal("forward, loss or metrics can read objects that are nested too deeply") from error
-            if len(self.names) == known:  # otherwise it has passed attributes that later code names
+            # If the walk has met new names, it may have skipped attributes of those names before, and is repeated.
+            if len(self.names) == known:
                 break
         if not self.names.isdisjoint(_OF_THE_CLIENT):
             walk.tokens.append(trainer.context.index)
@@ -137,18 +142,18 @@ class Code:
             walk.tokens += [_Name("os.environ"), tuple(sorted(os.environ.items()))]
         return Reach(tuple(walk.tokens), walk.tensors, walk.positions)
 
-    def is_own(self, module: str | None) -> bool:
+    def is_user_module(self, module: str | None) -> bool:
         """Return whether a module is the user's."""
         name = module or ""
-        if name not in self._own:
+        if name not in self._is_user_by_module:
             is_trainers = name.partition(".")[0] in self.packages
-            self._own[name] = name != TorchTrainer.__module__ and (is_trainers or not _is_library(name))
-        return self._own[name]
+            self._is_user_by_module[name] = name != TorchTrainer.__module__ and (is_trainers or not _is_library(name))
+        return self._is_user_by_module[name]
 
-    def own_classes(self, kind: type) -> list[type]:
+    def user_classes_of(self, kind: type) -> list[type]:
         """Return a class and its bases, as far as they are the user's."""
         if kind not in self._classes:
-            self._classes[kind] = [base for base in kind.__mro__ if self.is_own(base.__module__)]
+            self._classes[kind] = [base for base in kind.__mro__ if self.is_user_module(base.__module__)]
         return self._classes[kind]
 
     def learn(self, code: types.CodeType) -> tuple[str, ...]:
@@ -160,9 +165,11 @@ class Code:
 
 
 class _Walk:
+    """One pass over the objects that a trainer refers to. `value` describes any, with the method for its type."""
+
     def __init__(self, code: Code) -> None:
         self._code = code
-        self._takes_all = not code.names.isdisjoint(_BY_NAME)
+        self._reads_any_attribute = not code.names.isdisjoint(_REFLECTION)
         self._seen: dict[int, tuple[int, Any]] = {}
         self._storages: dict[int, int] = {}
         self.tokens: list[Any] = []
@@ -180,7 +187,8 @@ class _Walk:
         elif kind is tuple:
             self._items(value)
         elif id(value) in self._seen:
-            self.tokens.append(self._seen[id(value)][0])
+            visit_number, _ = self._seen[id(value)]
+            self.tokens.append(visit_number)
         else:
             self._seen[id(value)] = len(self._seen), value  # kept, so that no other object gets its id
             _visitor(kind)(self, value)
@@ -236,7 +244,7 @@ class _Walk:
         self._class(type(layer))
         attributes = vars(layer)
         if not MODULE_BOOKKEEPING.issuperset(attributes):
-            self._named([item for item in attributes.items() if item[0] not in MODULE_BOOKKEEPING])
+            self._named([(name, item) for name, item in attributes.items() if name not in MODULE_BOOKKEEPING])
         self.tokens.append(layer.training)
         for registry in ("_parameters", "_buffers", "_modules"):
             if members := attributes[registry]:
@@ -245,20 +253,21 @@ class _Walk:
 
     def _function(self, function: Any) -> None:
         self.tokens.append(_Same(function.__code__))
-        if self._code.is_own(function.__globals__.get("__name__")):
+        if self._code.is_user_module(function.__globals__.get("__name__")):
             names = self._code.learn(function.__code__)
             namespace = function.__globals__
             self._named([(name, namespace[name]) for name in names if name in namespace])
             # A function may import a module itself.
             self._named(
-                [(name, sys.modules[name]) for name in names if name in sys.modules and self._code.is_own(name)]
+                [(name, sys.modules[name]) for name in names if name in sys.modules and self._code.is_user_module(name)]
             )
             self._named(vars(function).items())
             self.value(function.__defaults__)
             self.value(function.__kwdefaults__)
-        else:  # a decorator, perhaps with a cache of its own
+        else:  # of a library's function, follow only what it wraps or encloses, which may be the user's
             self.value(getattr(function, "__wrapped__", None))
-            if "<locals>" not in function.__qualname__:
+            is_nested_function = "<locals>" in function.__qualname__
+            if not is_nested_function:
                 return
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             with suppress(ValueError):  # not yet assigned
@@ -276,17 +285,20 @@ class _Walk:
 
     def _module(self, module: Any) -> None:
         self.tokens.append(module)
-        if self._code.is_own(module.__name__):
-            self._named(self._wanted(vars(module).items()))
+        if self._code.is_user_module(module.__name__):
+            self._named(self._readable(vars(module).items()))
 
     def _class(self, kind: type, *, is_called: bool = False) -> None:
         self.tokens.append(kind)
-        for base in self._code.own_classes(kind):
+        for base in self._code.user_classes_of(kind):
             for name, item in list(vars(base).items()):
-                is_special = name.startswith("__")
-                is_method = is_special and type(item) is types.FunctionType and (is_called or name not in _UNCALLED)
-                is_data = self._takes_all and not is_special and not hasattr(item, "__get__")
-                if is_method or is_data or (name in self._code.names and not is_special):
+                if name.startswith("__"):  # Python calls special methods without the code naming them
+                    may_run = is_called or name not in _UNCALLED
+                    is_readable = may_run and type(item) is types.FunctionType
+                else:
+                    is_reflected_data = self._reads_any_attribute and not hasattr(item, "__get__")
+                    is_readable = is_reflected_data or name in self._code.names
+                if is_readable:
                     self._named([(name, item)])
 
     def _type(self, kind: type) -> None:
@@ -297,15 +309,16 @@ class _Walk:
         self._class(kind)
         attributes = list(getattr(value, "__dict__", {}).items())
         attributes += [(name, getattr(value, name, None)) for name in _slots(kind)]
-        if _PASSIVE.union(self._code.own_classes(kind)).issuperset(kind.__mro__):
-            self._named(self._wanted(attributes))
-        elif attributes and not isinstance(value, np.random.Generator) and not hasattr(value, "getstate"):
+        has_only_known_code = _PASSIVE.union(self._code.user_classes_of(kind)).issuperset(kind.__mro__)
+        if has_only_known_code:
+            self._named(self._readable(attributes))
+        elif attributes and not _is_random_generator(value):
             self._named(attributes)
         else:
             self._opaque(value)
 
-    def _wanted(self, attributes: Iterable[tuple[str, Any]]) -> list[tuple[str, Any]]:
-        if self._takes_all:
+    def _readable(self, attributes: Iterable[tuple[str, Any]]) -> list[tuple[str, Any]]:
+        if self._reads_any_attribute:
             return [(name, item) for name, item in attributes if not (name in _OF_THE_HOST or name.startswith("__"))]
         return [(name, item) for name, item in attributes if name in self._code.names]
 
@@ -329,7 +342,13 @@ class _Walk:
 
 
 _WRAPPERS: Final = (types.MethodType, types.BuiltinMethodType, staticmethod, classmethod, property, cached_property)
-_FIXED: Final = (types.MemberDescriptorType, types.GetSetDescriptorType, logging.Logger, enum.Enum, type(os.environ))
+_COMPARED_BY_IDENTITY: Final = (
+    types.MemberDescriptorType,
+    types.GetSetDescriptorType,
+    logging.Logger,
+    enum.Enum,
+    type(os.environ),
+)
 
 
 @cache
@@ -337,7 +356,7 @@ def _visitor(kind: type) -> Callable[[_Walk, Any], None]:
     visitors: list[tuple[Any, Callable[[_Walk, Any], None]]] = [
         (torch.Tensor, _Walk._tensor),  # noqa: SLF001
         (torch.nn.Module, _Walk._layer),  # noqa: SLF001
-        (_FIXED, _Walk._same),  # noqa: SLF001
+        (_COMPARED_BY_IDENTITY, _Walk._same),  # noqa: SLF001
         ((dict, types.MappingProxyType), _Walk._mapping),  # noqa: SLF001
         ((list, tuple, set, frozenset), _Walk._collection),  # noqa: SLF001
         ((np.ndarray, np.generic), _Walk._array),  # noqa: SLF001
@@ -359,12 +378,17 @@ def _slots(kind: type) -> list[str]:
     return [name for name, item in members if type(item) is types.MemberDescriptorType and not name.startswith("__")]
 
 
+def _is_random_generator(value: Any) -> bool:
+    """Return whether a value is a generator of NumPy or Python, whose state is not in its attributes."""
+    return isinstance(value, np.random.Generator) or hasattr(value, "getstate")
+
+
 def _is_library(name: str) -> bool:
     top = name.partition(".")[0]
     if top in sys.stdlib_module_names or top in ("torch", "numpy") or is_our_module(name):
         return True
     file = getattr(sys.modules.get(top), "__file__", None)
-    return isinstance(file, str) and (file.startswith(_LIBRARIES) or "site-packages" in file)
+    return isinstance(file, str) and (file.startswith(_LIBRARY_FOLDERS) or "site-packages" in file)
 
 
 def _names_in(code: types.CodeType) -> Iterator[str]:

@@ -6,6 +6,9 @@ constants, which neither it nor a walk through the code can see.
 This is the safety net of ``training.vectorize``, which records one step of a PyTorch trainer and replays it. It checks
 the first batches before any training, and a sample of the later ones. One difference refuses vectorizing for all
 clients of the process.
+
+The model's tensors are known by numbers, their *slots*. A `Reach` describes the state that the trainer's code can read,
+and a *shelf* of the `Library` caches the recordings for one such state, by the shape of the batch.
 """
 
 import math
@@ -28,11 +31,14 @@ from fedjob_client.torch._trainer import _NOTHING_TO_SHUFFLE
 
 TRIAL_BATCHES: Final = 4
 ROUNDING: Final = 1e-5
-"""A smaller relative difference needs no explanation."""
+"""Up to this relative difference, a replay counts as equal to the real step."""
 TOLERANCE: Final = 0.02
-"""For the same operations. A GPU may compute convolutions with 10 bits in one run, and with 23 in the other."""
+"""The relative difference that is allowed if a second recording shows the same operations.
+
+A GPU may compute convolutions with 10 bits in one run, and with 23 in the other.
+"""
 VANISHING: Final = 1e-5
-"""A smaller difference of the same operations may stem from a gradient that is zero in theory."""
+"""The absolute difference that is allowed in addition: a gradient that is zero in theory is all rounding error."""
 RELATIVE_MOVE: Final = 0.1
 ABSOLUTE_MOVE: Final = 0.01
 """Standard deviations by which weights are moved for a comparison. The second also moves zeros."""
@@ -55,10 +61,13 @@ class _Outcome:
         return _are_equal(self.gradients, other.gradients) and _are_equal(self.written, other.written)
 
     def is_far_from(self, other: "_Outcome") -> bool:
-        """Return whether loss or gradients differ by more than other kernels explain. A tie may turn a metric."""
+        """Return whether loss or gradients differ by more than a different choice of kernels explains.
+
+        Other metrics are not compared: where two classes nearly tie, rounding alone changes the accuracy.
+        """
         if self.gradients.keys() != other.gradients.keys():
             return True
-        # NaN is far from nothing: a model that has diverged is reported elsewhere.
+        # Both comparisons are false for NaN, as intended: a model that has diverged is reported elsewhere.
         loss = other.metrics["loss"]
         if abs(self.metrics["loss"] - loss) > TOLERANCE * abs(loss) + VANISHING:
             return True
@@ -94,7 +103,8 @@ class ReplayComparison:
         replayed = self._replayed()
         if replayed.equals(real):
             return
-        # Another recording tells a frozen value, however small its effect, from a difference in rounding.
+        # If a value of the batch was recorded as a constant, a second recording differs from the first.
+        # Mere rounding leaves the two equal.
         again = self.library.record(self.trainer, self.layout, self.reach, self.batch, self.rows)
         if again.program.key != self.recording.program.key:
             raise self.library.reject(
@@ -125,7 +135,7 @@ class ReplayComparison:
     def _replayed(self) -> _Outcome:
         program = self.recording.program
         inputs: list[Any] = []
-        described(self.batch, inputs)
+        described(self.batch, tensors=inputs)  # appends the batch's tensors
         inputs += [self.reach.tensors[number] for number in self.recording.constants]
         with generators_restored(self.trainer.device), torch.no_grad():
             inputs += [draw.ref.empty().copy_(draw.run()) for draw in program.draws]
@@ -133,7 +143,7 @@ class ReplayComparison:
             written = {slot: state[slot].clone() for slot in self._written_slots()}
             replay = Replay.of(program, self.layout.refs, is_wide=False, descends=False)
             bound = replay.bind([written.get(slot, tensor) for slot, tensor in enumerate(state)])
-            gradients, tensors = replay.run(bound, list(map(block_of, inputs)), 0.0)
+            gradients, tensors = replay.run(bound, list(map(block_of, inputs)), rate=0.0)
             computed = iter(map(float, tensors))
             metrics = {
                 name: next(computed) if isinstance(value, Ref) else value for name, value in program.metrics.items()
@@ -143,7 +153,9 @@ class ReplayComparison:
         return _Outcome(gradients=shaped, written=written, metrics=metrics)
 
     def _written_slots(self) -> set[int]:
-        return {slot for call in self.recording.program.calls for slot in call.written if slot < len(self.layout.refs)}
+        """Return the model's tensors that the step changes. They have the first slots, before the intermediates."""
+        model_slots = len(self.layout.refs)
+        return {slot for call in self.recording.program.calls for slot in call.written if slot < model_slots}
 
     @contextmanager
     def _moved_weights(self) -> Iterator[None]:
@@ -170,7 +182,8 @@ def compare_first_batches(trainer: Any, layout: BlockLayout, library: Library, b
             batch = copied(on_device(trainer.device, loaded))
             reach = library.code.reach(trainer)
             shelf = library.shelf(reach)
-            description = described(batch, []), rows == 1
+            is_single_row = rows == 1  # BatchNorm may refuse such a batch, so it is recorded separately
+            description = described(batch, tensors=[]), is_single_row
             if description not in shelf or not shelf[description].fits(reach):
                 shelf[description] = library.record(trainer, layout, reach, batch, rows)
                 again = library.record(trainer, layout, reach, batch, rows)
@@ -207,7 +220,9 @@ def _first_batches(trainer: Any, batch_size: int) -> Iterator[Any]:
 def _are_equal(first: Mapping[int, Any], second: Mapping[int, Any]) -> bool:
     if all(torch.equal(tensor, second[slot]) for slot, tensor in first.items()):
         return True
-    return _distance(first, second) <= ROUNDING * _length(second) < math.inf
+    distance = _distance(first, second)
+    allowed = ROUNDING * _length(second)
+    return math.isfinite(allowed) and distance <= allowed
 
 
 def _distance(first: Mapping[int, Any], second: Mapping[int, Any]) -> float:

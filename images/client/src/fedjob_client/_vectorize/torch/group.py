@@ -3,6 +3,9 @@
 The task runner calls `TorchGroup.lane` for each client, which lists its steps as recorded operations with their inputs.
 `TorchGroup.train` then replays the steps of up to 32 clients at once; such a step is *wide*. A client with a large
 model, or with batches of varying shapes, gains nothing from that, and trains alone within `lane`.
+
+Each tensor of the model is kept as a flat *block*, known by a number, its *slot*. A *correction* is a term that an
+algorithm such as Scaffold adds to every gradient.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,13 +29,13 @@ from fedjob_client.trainer import Metrics, Params, TrainConfig
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneLimits:
-    """Beyond these a client trains alone. Like all that decides it, they involve no other client."""
+    """A client that exceeds one of these trains alone. The choice never depends on other clients."""
 
     weights: int
     elements_per_call: int
-    """With larger operations, the arithmetic takes longer than calling it, and empty lanes are a loss."""
+    """The mean size of an operation. Larger ones spend their time on arithmetic, so sharing a call saves little."""
     elements: int
-    """Of one step."""
+    """The size of all tensors of one step."""
     lane_bytes: int = 4 << 20
     """The batches and random numbers that wait for the other clients."""
 
@@ -40,7 +43,7 @@ class LaneLimits:
 ON_CPU: Final = LaneLimits(weights=64_000, elements_per_call=3_000, elements=2_000_000)
 ON_GPU: Final = LaneLimits(weights=1_000_000, elements_per_call=200_000, elements=8_000_000, lane_bytes=16 << 20)
 STEP_BYTES: Final = 1000
-"""Python's objects for a step."""
+"""The estimated memory of the Python objects of one listed step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,11 +56,12 @@ class TorchLane:
     pending: Sequence[Batch | Flush] = ()
     correction: Mapping[int, Any] = field(default_factory=dict)
     values: Sequence[Any] | None = None
+    """The trained blocks, if the client has trained alone."""
     metrics: Sequence[Metrics] = ()
 
 
 class TorchGroup:
-    """Implements `Group`.
+    """Trains the PyTorch clients of one round; implements `Group`.
 
     Raises:
         SettingsError: The trainer or the settings cannot be vectorized.
@@ -78,7 +82,8 @@ class TorchGroup:
             if not self._library.is_checked:
                 self._library.code.reach(trainer)  # refuses hooks also for a client without examples
                 self._library.is_checked = compare_first_batches(trainer, layout, self._library, config.batch_size)
-        self.width = WIDTH if sum(ref.span for ref in layout.refs) <= self._limits.weights else 1
+        weights = sum(ref.span for ref in layout.refs)
+        self.width = WIDTH if weights <= self._limits.weights else 1
 
     def lane(self, trainer: Any, config: TrainConfig) -> TorchLane:
         """List a client's steps. Take them at once if it gains nothing from the others, or if they are too many."""
@@ -96,8 +101,8 @@ class TorchGroup:
         with named("training on the GPU"), reproducible():
             steps = ClientSteps(trainer, config, layout, self._library)
             rest = iter(steps)
-            pending, is_complete = self._listed(rest) if self.width > 1 else ([], False)
-            if is_complete:
+            pending, trains_together = self._listed(rest) if self.width > 1 else ([], False)
+            if trains_together:
                 return TorchLane(
                     examples=steps.examples,
                     epochs=steps.epochs,
@@ -105,10 +110,10 @@ class TorchGroup:
                     pending=pending,
                     correction=correction,
                 )
-            steps.copies = False
+            steps.copies_constants = False  # each remaining step is taken before the trainer can change them
             training = Training(layout, self._optimizer)
             values = training.alone(chain(pending, rest), correction).values
-            metrics = training.tally.epochs(0, steps.epochs)
+            metrics = training.tally.epochs(lane=0, count=steps.epochs)
         return TorchLane(
             examples=steps.examples, epochs=steps.epochs, steps=steps.steps, values=values, metrics=metrics
         )
@@ -137,15 +142,16 @@ class TorchGroup:
         """Return a client's first steps, and whether these are all and gain from the other clients."""
         listed = []
         size = 0
-        keys = set()
+        wide_programs = set()
         for step in steps:
             listed.append(step)
             if isinstance(step, Batch):
                 size += STEP_BYTES + sum(block.nbytes for block in step.inputs)
                 if self._is_wide(step):
-                    keys.add(step.program.key)
-                # Batches of ever new shapes, such as padded texts, would find no partners.
-                if size > self._limits.lane_bytes or len(keys) > 1 or not keys:
+                    wide_programs.add(step.program.key)
+                # Batches of varying shapes, such as padded texts, would rarely match those of other clients.
+                has_one_shape = len(wide_programs) == 1
+                if size > self._limits.lane_bytes or not has_one_shape:
                     return listed, False
         return listed, True
 

@@ -27,11 +27,11 @@ class BlockLayout:
     keys: Sequence[str]
     """For each block, a name in the module."""
     slots: Mapping[str, int]
-    """By the name in the job."""
+    """The slot of each tensor, by its name in the job's model."""
     learned: Sequence[int]
     """The blocks that require a gradient."""
     start: Sequence[Any]
-    """For each block, its values in one dimension."""
+    """For each block, its values at the start of the round, in one dimension."""
     params: Params
 
     @classmethod
@@ -39,21 +39,24 @@ class BlockLayout:
         """Load a model into a trainer, and describe it."""
         trainer.load(params)
         tensors = tensors_of(trainer.model)
-        keys = {entry.name: entry.key for entry in trainer._fedjob_fates}  # noqa: SLF001 - this package is a part of the trainer
-        first = {id(tensors[keys[name]]): keys[name] for name in sorted(params)}  # recordings outlast a round
-        distinct = [tensors[key] for key in first.values()]
+        roles = trainer._fedjob_fates  # noqa: SLF001 - this package is a part of the trainer
+        keys = {role.name: role.key for role in roles}  # from a tensor's name in the job to that in the module
+        # Tied tensors have one id. Sorting gives the same slots in every round, which cached recordings rely on.
+        key_by_id = {id(tensors[keys[name]]): keys[name] for name in sorted(params)}
+        slot_by_id = {tensor_id: slot for slot, tensor_id in enumerate(key_by_id)}
+        distinct = [tensors[key] for key in key_by_id.values()]
         refs = [Ref.of(slot, tensor) for slot, tensor in enumerate(distinct)]
-        for key, tensor, ref in zip(first.values(), distinct, refs, strict=True):
+        for key, tensor, ref in zip(key_by_id.values(), distinct, refs, strict=True):
             _check_tensor(key, tensor, ref)
         for key, tensor in trainer.model.named_parameters():
-            if tensor.requires_grad and id(tensor) not in first:
+            if tensor.requires_grad and id(tensor) not in key_by_id:
                 raise refusal(f"the parameter {key} is trained, but the job's model lacks it")
         if not any(tensor.requires_grad for tensor in distinct):
             raise refusal("all parameters are frozen")
         return cls(
             refs=refs,
-            keys=list(first.values()),
-            slots={name: list(first).index(id(tensors[keys[name]])) for name in params},
+            keys=list(key_by_id.values()),
+            slots={name: slot_by_id[id(tensors[keys[name]])] for name in params},
             learned=[slot for slot, tensor in enumerate(distinct) if tensor.requires_grad],
             start=[tensor.detach().as_strided((tensor.numel(),), (1,)).clone() for tensor in distinct],
             params=params,
@@ -72,7 +75,8 @@ class BlockLayout:
             for part in path:
                 owner = getattr(owner.get("_modules", {}).get(part), "__dict__", {})
             tensor = owner.get("_parameters", {}).get(name)
-            tensor = owner.get("_buffers", {}).get(name) if tensor is None else tensor
+            if tensor is None:
+                tensor = owner.get("_buffers", {}).get(name)
             if not isinstance(tensor, torch.Tensor):
                 raise refusal(f"{key} is not a parameter or a buffer of each client's module")
             tensors.append(tensor)
@@ -103,11 +107,15 @@ class BlockLayout:
         for name, slot in self.slots.items():
             ref = self.refs[slot]
             block = values[slot]
-            is_real = block.is_floating_point()
-            block = block - self.start[slot] if is_real else block
+            is_float = block.is_floating_point()
+            if is_float:
+                block = block - self.start[slot]
             array = block.as_strided((len(block), *ref.shape), (block.stride(0), *ref.strides)).cpu().numpy()
-            # An integer starts as the rounded mean, and the next model has to be a mean of integers.
-            deltas[name] = np.asarray(array if is_real else array - self.params[name], np.float32, order="C")
+            if not is_float:
+                # Loading has rounded the job's value, say 2.5 to 2. Subtracting the unrounded one makes the next
+                # model the mean of the clients' integers.
+                array = array - self.params[name]
+            deltas[name] = np.asarray(array, np.float32, order="C")
         return deltas
 
 

@@ -23,10 +23,11 @@ class StackedState:
     values: list[Any]
     """The blocks of the model."""
     others: dict[tuple[str, int], Any]
-    """Moments, sums of gradients and corrections, by their kind and their block."""
+    """By kind and slot: the ``first`` and ``second`` moments, the ``sum`` of gradients, and the ``correction``."""
     steps: list[int]
+    """For each client, the number of optimizer steps so far."""
     bound: dict[Any, dict[int, Any]] = field(default_factory=dict)
-    """For the latest replays, their views of the values."""
+    """A cache: for each recently replayed step, the views of `values` on which it works."""
 
     def take(self, lanes: Sequence[int]) -> "StackedState":
         """Copy some clients."""
@@ -36,14 +37,14 @@ class StackedState:
             [item.index_select(0, index) for item in self.values], others, [self.steps[at] for at in lanes]
         )
 
-    def put(self, lanes: Sequence[int], rows: "StackedState") -> None:
+    def put(self, lanes: Sequence[int], stacked: "StackedState") -> None:
         """Replace some clients."""
         index = torch.tensor(lanes, device=self.values[0].device)
         for target, item in zip(
-            (*self.values, *self.others.values()), (*rows.values, *rows.others.values()), strict=True
+            (*self.values, *self.others.values()), (*stacked.values, *stacked.others.values()), strict=True
         ):
             target.index_copy_(0, index, item)
-        for at, steps in zip(lanes, rows.steps, strict=True):
+        for at, steps in zip(lanes, stacked.steps, strict=True):
             self.steps[at] = steps
 
 
@@ -58,7 +59,8 @@ class Optimizer:
         self.accumulates = (config.gradient_accumulation or 1) > 1
         self.is_corrected = config.correction is not None
         has_options = self._name != "SGD" or bool(config.optimizer.parameters)
-        # The real one checks the options, and knows their defaults. Creating it imports the compiler, for seconds.
+        # PyTorch's optimizer checks the options, and knows their defaults. It is created only if there are any,
+        # since that imports PyTorch's compiler, which takes seconds.
         self._options = trainer.make_optimizer([torch.zeros(1)], config).defaults if has_options else {}
         if self.is_corrected and self._name != "SGD":
             raise needs_sgd(f"{self._name} steps the model", "use torch.optim.SGD (spec.training.optimizer.name: SGD)")
@@ -84,40 +86,42 @@ class Optimizer:
                 others["correction", slot][lane] = block
         return StackedState(values, others, [0] * len(corrections))
 
-    def add(self, rows: StackedState, gradients: Mapping[int, Any], examples: Sequence[int]) -> None:
+    def add(self, stacked: StackedState, gradients: Mapping[int, Any], examples: Sequence[int]) -> None:
         """Keep the gradients of batches for a later step."""
         for slot, gradient in gradients.items():
-            rows.others["sum", slot].addcmul_(gradient, _column(examples, gradient))
+            stacked.others["sum", slot].addcmul_(gradient, _column(examples, gradient))
 
-    def step_with_sums(self, rows: StackedState, slots: Sequence[int], examples: Sequence[int]) -> None:
+    def step_with_sums(self, stacked: StackedState, slots: Sequence[int], examples: Sequence[int]) -> None:
         """Step with the mean of the kept gradients."""
-        sums = {slot: rows.others["sum", slot] for slot in slots}
-        self.step(rows, {slot: total / _column(examples, total) for slot, total in sums.items()})
+        sums = {slot: stacked.others["sum", slot] for slot in slots}
+        self.step(stacked, {slot: total / _column(examples, total) for slot, total in sums.items()})
         for total in sums.values():
             total.zero_()
 
-    def step(self, rows: StackedState, gradients: Mapping[int, Any]) -> None:
-        """Step the parameters that have a gradient. These are not changed, since several may share their memory."""
-        rows.steps[:] = [steps + 1 for steps in rows.steps]
-        for slot in self._layout.learned if self.is_corrected else gradients:
-            value = rows.values[slot]
+    def step(self, stacked: StackedState, gradients: Mapping[int, Any]) -> None:
+        """Take one step. The gradients are never changed in place, since several may share their memory."""
+        stacked.steps[:] = [steps + 1 for steps in stacked.steps]
+        # A correction also moves the parameters that have no gradient.
+        moved_slots = self._layout.learned if self.is_corrected else gradients
+        for slot in moved_slots:
+            value = stacked.values[slot]
             gradient = gradients[slot] if slot in gradients else torch.zeros_like(value)
             if self._mu:
                 gradient = gradient.add(value - self._layout.start[slot], alpha=self._mu)
             if self.is_corrected:
-                gradient = gradient + rows.others["correction", slot]
+                gradient = gradient + stacked.others["correction", slot]
             decay = self._options.get("weight_decay")
             if decay and self._name == "AdamW":
                 value.mul_(1 - self.rate * decay)
             elif decay:
                 gradient = gradient.add(value, alpha=decay)
             if self._name == "SGD":
-                self._sgd(rows, slot, gradient)
+                self._sgd(stacked, slot, gradient)
             else:
-                self._adam(rows, slot, gradient)
+                self._adam(stacked, slot, gradient)
 
     def step_sizes(self, steps: int) -> dict[str, float]:
-        """Return `Update.step_sizes` after some steps."""
+        """Return, for each trained tensor, how far a constant gradient of 1 would move it in so many steps."""
         size = StepSize()
         options = self._options
         for _ in range(steps):
@@ -128,24 +132,26 @@ class Optimizer:
             name: size.distance for name, slot in self._layout.slots.items() if steps and slot in self._layout.learned
         }
 
-    def _sgd(self, rows: StackedState, slot: int, gradient: Any) -> None:
+    def _sgd(self, stacked: StackedState, slot: int, gradient: Any) -> None:
         if momentum := self._options.get("momentum"):
-            velocity = rows.others["first", slot].mul_(momentum)
+            velocity = stacked.others["first", slot].mul_(momentum)
             dampening = self._options["dampening"]
-            if dampening:  # which spares the first step
-                velocity.addcmul_(gradient, _column([1 - dampening * (steps > 1) for steps in rows.steps], gradient))
+            if dampening:  # PyTorch does not dampen the first step
+                factors = [1 - dampening if steps > 1 else 1 for steps in stacked.steps]
+                velocity.addcmul_(gradient, _column(factors, gradient))
             else:
                 velocity.add_(gradient)
             gradient = gradient.add(velocity, alpha=momentum) if self._options["nesterov"] else velocity
-        rows.values[slot].add_(gradient, alpha=-self.rate)
+        stacked.values[slot].add_(gradient, alpha=-self.rate)
 
-    def _adam(self, rows: StackedState, slot: int, gradient: Any) -> None:
-        first, second = self._options["betas"]
-        mean = rows.others["first", slot].lerp_(gradient, 1 - first)
-        square = rows.others["second", slot].mul_(second).addcmul_(gradient, gradient, value=1 - second)
-        roots = _column([(1 - second**steps) ** 0.5 for steps in rows.steps], mean)
-        sizes = _column([self.rate / (1 - first**steps) for steps in rows.steps], mean)
-        rows.values[slot].addcdiv_(mean * sizes, square.sqrt().div_(roots).add_(self._options["eps"]), value=-1)
+    def _adam(self, stacked: StackedState, slot: int, gradient: Any) -> None:
+        """Subtract ``rate * m / (sqrt(v) + eps)``, where each moment is divided by its ``1 - beta**steps``."""
+        beta1, beta2 = self._options["betas"]
+        mean = stacked.others["first", slot].lerp_(gradient, 1 - beta1)
+        square = stacked.others["second", slot].mul_(beta2).addcmul_(gradient, gradient, value=1 - beta2)
+        roots = _column([(1 - beta2**steps) ** 0.5 for steps in stacked.steps], mean)
+        sizes = _column([self.rate / (1 - beta1**steps) for steps in stacked.steps], mean)
+        stacked.values[slot].addcdiv_(mean * sizes, square.sqrt().div_(roots).add_(self._options["eps"]), value=-1)
 
 
 def _column(numbers: Sequence[float], like: Any) -> Any:

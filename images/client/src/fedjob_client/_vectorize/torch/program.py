@@ -35,7 +35,7 @@ class Ref:
 
     @property
     def span(self) -> int:
-        """The elements from its first to its last."""
+        """The length of the memory that the tensor covers, in elements, including any that its strides skip."""
         return span_of(self.shape, self.strides)
 
     @property
@@ -55,6 +55,7 @@ class Call(NamedTuple):
     op: Any
     args: tuple[Any, ...]
     named: Mapping[str, Any]
+    """The keyword arguments."""
     results: tuple[Ref | None, ...] = ()
     """The blocks that it creates, by their position in its result."""
     written: tuple[int, ...] = ()
@@ -71,14 +72,18 @@ class Call(NamedTuple):
 
 
 class Draw(NamedTuple):
-    """Random numbers that depend only on shapes. A client draws them in its turn, where the loop would."""
+    """Random numbers that depend only on shapes, such as a dropout mask.
+
+    Each client draws them before the replay, with its own seed and in the order of the real training loop.
+    """
 
     call: Call
     ref: Ref
 
     def run(self) -> Any:
-        """Draw from the global generator."""
-        return next(leaves(self.call.run(lambda ref: ref.empty().fill_(1))))
+        """Draw from the global generator. Only the shapes of the arguments matter, so they are filled with ones."""
+        results = self.call.run(lambda ref: ref.empty().fill_(1))
+        return next(leaves(results))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -91,7 +96,7 @@ class Program:
     inputs: Sequence[Ref]
     """The batch's tensors, the client's constants and the draws."""
     literals: Mapping[int, Any]
-    """The blocks of tensors that the code spells out."""
+    """By slot, the tensors that the code creates from Python values, as in ``torch.tensor([1, 2])``."""
     draws: Sequence[Draw]
     gradients: Mapping[int, Ref]
     """By the block of the parameter, and in its layout."""
@@ -101,12 +106,15 @@ class Program:
     is_skipped: bool = False
     """True if BatchNorm refuses the batch, which has one row. Only the draws count then."""
     replays: dict[Any, Any] = field(default_factory=dict)
-    """The plan that `replay` has prepared."""
+    """A cache of the forms in which this program has been prepared to run."""
 
 
 def span_of(shape: Sequence[int], strides: Sequence[int]) -> int:
-    """Return the elements from the first of a tensor to its last."""
-    return 1 + sum((size - 1) * stride for size, stride in zip(shape, strides, strict=True)) if all(shape) else 0
+    """Return the length of the memory that a tensor covers: 7 elements for the shape (2, 3) with strides (4, 1)."""
+    if not all(shape):
+        return 0
+    last_offset = sum((size - 1) * stride for size, stride in zip(shape, strides, strict=True))
+    return last_offset + 1
 
 
 def block_of(tensor: Any) -> Any:
@@ -117,7 +125,7 @@ def block_of(tensor: Any) -> Any:
 
 
 def storage_id(tensor: Any) -> int:
-    """Return a number for a tensor's memory. Empty tensors have no address."""
+    """Return a number that identifies a tensor's memory. The address would not do, since empty tensors have none."""
     return int(tensor.untyped_storage()._cdata)  # noqa: SLF001 - has no public name
 
 

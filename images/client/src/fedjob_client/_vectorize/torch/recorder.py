@@ -4,6 +4,9 @@
 clients. Each tensor's memory becomes a numbered `Block`. Random numbers become *draws*, which each client repeats with
 its own seed. A replay cannot follow code that branches on a value of the batch or the model, as with
 ``if loss.item() > 1``, so such code is refused.
+
+A block's number is its *slot*, and a `Ref` locates a tensor in a block. *Constants* are the trainer's tensors besides
+model and batch, such as class weights. *Literals* are those that the step creates from Python values.
 """
 
 from collections import defaultdict
@@ -39,9 +42,10 @@ class Block:
     """Kept, so that no other tensor gets its memory."""
     varies: bool
     """True if its values depend on the batch, the model or random numbers."""
-    is_given: bool = False
+    is_input: bool = False
+    """True if it existed before the step: a tensor of the model or the batch, or a constant."""
     before: Any = None
-    """The values of a given block that the step has changed."""
+    """If the step has changed an input, its earlier values, which are restored after the recording."""
 
 
 class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
@@ -60,16 +64,16 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         self.problem: SettingsError | None = None
         """The first refusal, which the user's code may have caught."""
         self._by_storage: defaultdict[int, list[Block]] = defaultdict(list)
-        self._unused: defaultdict[int, list[tuple[int, Any]]] = defaultdict(list)
+        self._unused_constants: defaultdict[int, list[tuple[int, Any]]] = defaultdict(list)
         for tensor in given:
-            self._add(tensor, varies=True).is_given = True
+            self._add(tensor, varies=True).is_input = True
         for number, tensor in enumerate(constants):
             if _is_plain(tensor):
-                self._unused[storage_id(tensor)].append((number, tensor))
+                self._unused_constants[storage_id(tensor)].append((number, tensor))
 
     @classmethod
     def _should_skip_dynamo(cls) -> bool:
-        return False  # it would be imported for that, which takes seconds
+        return False  # to skip its compiler, PyTorch would import it, which takes seconds
 
     @contextmanager
     def recording(self) -> Iterator[None]:
@@ -96,16 +100,16 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         for block in self._by_storage.get(storage, ()):
             if _covers(block.tensor, tensor):
                 return Ref.of(block.slot, tensor, tensor.storage_offset() - block.tensor.storage_offset())
-        for number, constant in self._unused.get(storage, ()):
+        for number, constant in self._unused_constants.get(storage, ()):
             if _covers(constant, tensor):
                 self.constants[number] = self._add(constant, varies=False)
-                self.constants[number].is_given = True
+                self.constants[number].is_input = True
                 return self.ref(tensor)
         remedy = "make it a buffer of the module, or an attribute of the trainer"
         raise self.refuse(f"a step uses a tensor of the shape {tuple(tensor.shape)} from an unknown place", remedy)
 
     def read(self, tensors: Sequence[Any], how: str) -> None:
-        """Note that values decide what the code does."""
+        """Note that the values of tensors reach Python or a shape. Refuse that unless they are constant."""
         if any(self.blocks[self.ref(tensor).slot].varies for tensor in tensors):
             remedy = "compute with tensors of fixed shapes, as with torch.where, and return tensors from metrics"
             raise self.refuse(f"forward, loss or metrics depends on the values of a tensor, through {how}", remedy)
@@ -123,18 +127,21 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         named = kwargs or {}
         name = func.overloadpacket.__name__
         if name == "lift_fresh":  # torch.tensor and torch.from_numpy
-            self.literals[self._add(args[0], varies=False).slot] = block_of(args[0].detach()).clone()
-            return args[0]
+            literal = args[0]
+            values = block_of(literal.detach()).clone()
+            block = self._add(literal, varies=False)
+            self.literals[block.slot] = values
+            return literal
         if func.namespace == "profiler":
             return func(*args, **named)
         if func.namespace != "aten" or name in ("set_", "resize_", "resize_as_"):
             raise self.refuse(f"a step uses the operation {func}")
         tensors = [item for item in leaves((args, list(named.values()))) if isinstance(item, torch.Tensor)]
-        call = Call(func, self._frozen(args), {key: self._frozen(value) for key, value in named.items()})
+        call = Call(func, self._with_refs(args), {key: self._with_refs(value) for key, value in named.items()})
         if torch.Tag.inplace_view in func.tags:
             return func(*args, **named)
         arguments = dict(zip((item.name for item in func._schema.arguments), args, strict=False)) | dict(named)  # noqa: SLF001
-        if torch.Tag.nondeterministic_seeded in func.tags and arguments.get("dropout_p", "attention" not in name):
+        if _is_random(func, arguments):
             return self._draw(call, args, named)
         if _depends_on_values(func, args):
             self.read(tensors, ".item(), float() or a condition" if "scalar" in name else f"the operation {name}")
@@ -146,9 +153,9 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
             self.calls.append(call._replace(results=results, written=written))
         return result
 
-    def _frozen(self, value: Any) -> Any:
+    def _with_refs(self, value: Any) -> Any:
         if isinstance(value, tuple | list):
-            return tuple(map(self._frozen, value))
+            return tuple(map(self._with_refs, value))
         if isinstance(value, torch.Generator):
             raise self.refuse("a step draws from a torch.Generator of its own", "draw without the argument generator")
         return self.ref(value) if isinstance(value, torch.Tensor) else value
@@ -161,17 +168,18 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         return block
 
     def _result(self, value: Any, *, varies: bool) -> Ref | None:
+        """Give a result a new block. Return ``None`` if it needs none, as for a view."""
         if not isinstance(value, torch.Tensor):
             return None
         if not _is_plain(value) or storage_id(value) in self._by_storage:
-            self.ref(value)
+            self.ref(value)  # raises for a tensor that a replay cannot handle
             return None
         return Ref.of(self._add(value, varies=varies).slot, value)
 
     def _write(self, tensor: Any, *, varies: bool) -> int:
         block = self.blocks[self.ref(tensor).slot]
         block.varies |= varies
-        if block.is_given and block.before is None:
+        if block.is_input and block.before is None:
             block.before = block.tensor.clone()
         return block.slot
 
@@ -180,8 +188,11 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         name = call.op.overloadpacket.__name__
         refs = call.refs
         is_dropout = name == "native_dropout"
-        shapes = 1 if name in _FILLING or name.endswith("_like") or is_dropout else 0
-        if not (name in _FILLING or name in _DRAWING or is_dropout) or len(refs) != shapes:
+        is_supported = name in _FILLING or name in _DRAWING or is_dropout
+        # One tensor may give the shape. Any other, such as one of probabilities, would affect the values drawn.
+        takes_shape_from_tensor = name in _FILLING or name.endswith("_like") or is_dropout
+        allowed_tensors = 1 if takes_shape_from_tensor else 0
+        if not is_supported or len(refs) != allowed_tensors:
             remedy = "set the attention's dropout to 0" if "attention" in name else "derive them from torch.rand"
             raise self.refuse(f"the random numbers of the operation {name} cannot be drawn ahead", remedy)
         if name in _FILLING:
@@ -194,11 +205,12 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         if not is_dropout:
             self._drawn(call, result)
             return result
-        # On a GPU, dropout is one operation. Its result for ones is the factor of each value.
-        factor = self._drawn(call, result[0].clone())
-        dropped = self._result(result[0], varies=True)
+        # On a GPU, dropout is one operation. Applied to ones, it gives each value's factor: 0 or 1 / (1 - p).
+        output, mask = result
+        factor = self._drawn(call, output.clone())
+        dropped = self._result(output, varies=True)
         self.calls.append(Call(aten.mul.Tensor, (refs[0], factor), {}, results=(dropped,)))
-        self.calls.append(Call(aten.ne.Scalar, (factor, 0), {}, results=(self._result(result[1], varies=True),)))
+        self.calls.append(Call(aten.ne.Scalar, (factor, 0), {}, results=(self._result(mask, varies=True),)))
         return result
 
     def _drawn(self, call: Call, like: Any) -> Ref:
@@ -226,10 +238,13 @@ class _Escapes(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
             raise self._recorder.refuse("a step assigns to .data or .grad of a tensor")
         if name == "backward":
             raise self._recorder.refuse("forward, loss or metrics calls backward")
-        if name == "one_hot" and args and (classes := (*args, named.get("num_classes", -1))[1]) > 0:
-            # PyTorch's reads the smallest and the largest class. scatter checks them too.
-            zeros = args[0].new_zeros((*args[0].shape, classes))
-            return zeros.scatter(-1, args[0].unsqueeze(-1), 1)
+        if name == "one_hot" and args:
+            labels = args[0]
+            classes = args[1] if len(args) > 1 else named.get("num_classes", -1)
+            if classes > 0:
+                # PyTorch's one_hot reads the range of the labels, which would be refused. scatter checks it too.
+                zeros = labels.new_zeros((*labels.shape, classes))
+                return zeros.scatter(-1, labels.unsqueeze(-1), 1)
         return func(*args, **named)
 
 
@@ -239,6 +254,7 @@ def _is_plain(tensor: Any) -> bool:
 
 
 def _covers(outer: Any, inner: Any) -> bool:
+    """Return whether ``inner`` lies within ``outer``, for two tensors of the same storage."""
     if outer.dtype != inner.dtype:
         return False
     if outer.storage_offset() == inner.storage_offset() and outer.is_contiguous() and inner.is_contiguous():
@@ -248,7 +264,17 @@ def _covers(outer: Any, inner: Any) -> bool:
     return bool(first >= 0 and (not size or first + size <= span_of(outer.shape, outer.stride())))
 
 
+def _is_random(func: Any, arguments: Mapping[str, Any]) -> bool:
+    """Return whether a call draws random numbers. Attention is tagged as random, but draws only with dropout."""
+    if torch.Tag.nondeterministic_seeded not in func.tags:
+        return False
+    if "dropout_p" in arguments:
+        return bool(arguments["dropout_p"])
+    return "attention" not in func.overloadpacket.__name__
+
+
 def _depends_on_values(func: Any, args: Sequence[Any]) -> bool:
+    """Return whether the values of a call's tensors decide a shape or a Python number, as in ``x[x > 0]``."""
     if func is aten.index.Tensor:
         return any(item is not None and item.dtype in (torch.bool, torch.uint8) for item in args[1])
     is_packing = "padded_sequence" in func.__name__

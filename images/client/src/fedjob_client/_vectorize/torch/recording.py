@@ -4,6 +4,9 @@ A recording holds the operations of ``forward``, ``loss``, the backward pass and
 may serve another client only if that trainer has an equal `Reach`: a description of all that the user's code can read.
 The `Library` keeps one *shelf* of recordings for each such description. Code with side effects that a replay would
 lose, such as drawing from NumPy, is refused here.
+
+The operations form a `Program`. They work on *blocks* of memory, each known by a number, its *slot*: first the model's
+tensors, then the batch's. *Constants* are the other tensors that a step reads, such as class weights.
 """
 
 import random
@@ -30,7 +33,7 @@ from fedjob_client.torch._tensor_roles import _unread
 from fedjob_client.torch._tensors import fingerprint
 
 KEPT_CALLS: Final = 50_000
-"""The recordings of a process have at most about as many operations."""
+"""The cache is emptied when its recordings have more operations than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +47,8 @@ class Recording:
     """The fingerprints of the constants, if the program depends on them."""
 
     def fits(self, reach: Reach) -> bool:
-        """Return whether it holds for a trainer with the same tokens."""
-        return self.values is None or self.values == _values(reach, self.constants)
+        """Return whether it holds for a trainer of the same shelf, whose constants may have other values."""
+        return self.values is None or self.values == _fingerprints(reach, self.constants)
 
 
 class Library:
@@ -73,7 +76,7 @@ class Library:
             raise SettingsError(self._rejection)
 
     def shelf(self, reach: Reach) -> dict[Any, Recording]:
-        """Return the recordings for trainers like one, by the description of the batch."""
+        """Return the recordings for trainers with this reach, by the description of the batch."""
         if self._calls > KEPT_CALLS:
             self._shelves = {}
             self._programs = {}
@@ -87,22 +90,23 @@ class Library:
         Raises:
             SettingsError: A replay would differ from the loop.
         """
-        others = _other_generators()
+        state_before = _python_and_numpy_random_state()
         with generators_restored(trainer.device) as state:
             recording = _recorded(trainer, layout, reach, copied(batch), rows)
             drawn = state()
+        # Repeating only the recorded draws has to leave PyTorch's generators as the whole step has left them.
         with generators_restored(trainer.device) as state:
             for draw in recording.program.draws:
                 draw.run()
             if state() != drawn:
                 raise refusal("forward, loss or metrics seeds or restores PyTorch's random number generator")
-        if _other_generators() != others:
+        if _python_and_numpy_random_state() != state_before:
             raise refusal("forward, loss or metrics draws random numbers from Python or NumPy", "use torch.rand")
         if name := reach.change_to(self.code.reach(trainer)):
             remedy = "set it in __init__ or make_loader"
             raise refusal(f"forward, loss or metrics changes {name}, and their code does not run in each step", remedy)
         program = self._programs.setdefault(recording.program.key, recording.program)
-        self._calls += len(program.calls) + len(reach.tokens) // 10
+        self._calls += len(program.calls) + len(reach.tokens) // 10  # ten tokens of the shelf's key count as one call
         return replace(recording, program=program)
 
 
@@ -127,7 +131,7 @@ def _recorded(trainer: Any, layout: BlockLayout, reach: Reach, batch: Any, rows:
     tensors: list[Any] = []
     described(batch, tensors)
     learned = [slot for slot, item in enumerate(state) if item.requires_grad]
-    if learned != layout.learned or [Ref.of(*item) for item in enumerate(state)] != layout.refs:
+    if learned != layout.learned or [Ref.of(slot, tensor) for slot, tensor in enumerate(state)] != layout.refs:
         raise refusal("the modules of the clients differ in their shapes, or in what is frozen")
     recorder = Recorder([*state, *tensors], reach.tensors)
     gradients: dict[int, Ref] = {}
@@ -137,18 +141,22 @@ def _recorded(trainer: Any, layout: BlockLayout, reach: Reach, batch: Any, rows:
             raw_gradients, loss, measure = step_of(trainer, [state[slot] for slot in learned], batch)
             pairs = ((slot, item) for slot, item in zip(learned, raw_gradients, strict=True) if item is not None)
             gradients = {slot: _gradient(recorder, layout.refs[slot], item) for slot, item in pairs}
-            first = len(recorder.calls)
+            metrics_start = len(recorder.calls)
             metrics = _metrics(recorder, {"loss": loss, **measure()})
-            # The loop calls it after the optimizer's step, and reads its results at once.
-            read = {ref.slot for call in recorder.calls[first:] for ref in call.refs}.intersection(learned)
-            if read or any(isinstance(ref, Ref) and ref.slot < len(state) for ref in metrics.values()):
+            # The real loop calls metrics after the optimizer's step, so it would see other parameters than a replay.
+            read_slots = {ref.slot for call in recorder.calls[metrics_start:] for ref in call.refs}
+            returns_model_tensor = any(isinstance(ref, Ref) and ref.slot < len(state) for ref in metrics.values())
+            if read_slots.intersection(learned) or returns_model_tensor:
                 raise refusal("metrics reads the module's parameters", "compute them from outputs and targets")
     except ValueError as error:
-        if rows != 1 or SINGLE_VALUE not in str(error):
+        is_single_row_for_batch_norm = rows == 1 and SINGLE_VALUE in str(error)
+        if not is_single_row_for_batch_norm:
             raise
-    unread = _check_writes(recorder, reach, trainer.model, range(len(state), len(state) + len(tensors)))
-    calls = [call for call in recorder.calls if metrics and unread.isdisjoint(call.written)]
-    inputs = [*recorder.blocks[len(state) : len(state) + len(tensors)], *recorder.constants.values()]
+    is_skipped = not metrics  # a complete step has at least its loss
+    batch_slots = range(len(state), len(state) + len(tensors))
+    counter_slots = _check_writes(recorder, reach, trainer.model, batch_slots)
+    calls = [] if is_skipped else [call for call in recorder.calls if counter_slots.isdisjoint(call.written)]
+    inputs = [*(recorder.blocks[slot] for slot in batch_slots), *recorder.constants.values()]
     literals = [(slot, fingerprint(item), item.cpu().reshape(-1).tolist()) for slot, item in recorder.literals.items()]
     layouts = [Ref.of(block.slot, block.tensor) for block in inputs]
     program = Program(
@@ -160,13 +168,14 @@ def _recorded(trainer: Any, layout: BlockLayout, reach: Reach, batch: Any, rows:
         gradients=gradients,
         metrics=metrics,
         elements=sum(block.tensor.numel() for block in recorder.blocks),
-        is_skipped=not metrics,
+        is_skipped=is_skipped,
     )
     constants = list(recorder.constants)
-    return Recording(program, constants, _values(reach, constants) if recorder.reads_constants else None)
+    return Recording(program, constants, _fingerprints(reach, constants) if recorder.reads_constants else None)
 
 
 def _gradient(recorder: Recorder, parameter: Ref, gradient: Any) -> Ref:
+    """Return where a gradient is, after copying it into its parameter's memory layout if that differs."""
     if gradient.layout != torch.strided:
         raise refusal("a layer has sparse gradients", "set sparse=False")
     is_alike = gradient.stride() == parameter.strides or (gradient.is_contiguous() and parameter.is_contiguous)
@@ -187,6 +196,7 @@ def _metrics(recorder: Recorder, values: Mapping[str, Any]) -> dict[str, Ref | f
 
 def _check_writes(recorder: Recorder, reach: Reach, model: Any, batch: range) -> set[int]:
     """Refuse changes that a replay would lose. Return the blocks of BatchNorm's counters, which nothing reads."""
+    # A block has its values from ``before`` only if the step has written to it.
     if any(recorder.blocks[slot].before is not None for slot in batch):
         raise refusal("forward, loss or metrics changes the batch in place", "write x = x / 2 in place of x /= 2")
     counters = {id(item) for item in _unread(model)}
@@ -200,10 +210,10 @@ def _check_writes(recorder: Recorder, reach: Reach, model: Any, batch: range) ->
     return unread
 
 
-def _values(reach: Reach, constants: Sequence[int]) -> list[Any]:
+def _fingerprints(reach: Reach, constants: Sequence[int]) -> list[Any]:
     return [fingerprint(reach.tensors[number]) for number in constants]
 
 
-def _other_generators() -> tuple[Any, ...]:
+def _python_and_numpy_random_state() -> tuple[Any, ...]:
     _, words, *rest = np.random.get_state()  # noqa: NPY002 - the user's code may use the global generator
     return random.getstate(), np.asarray(words).tobytes(), rest

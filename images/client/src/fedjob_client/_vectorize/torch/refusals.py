@@ -15,7 +15,7 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import TrainConfig
 
-_REPLACED: Final = ("train", "train_with", "fit", "load", "make_optimizer")
+_LOOP_METHODS: Final = ("train", "train_with", "fit", "load", "make_optimizer")
 _LAYER_HOOKS: Final = ("_forward_hooks", "_forward_pre_hooks", "_backward_hooks", "_backward_pre_hooks")
 _TENSOR_HOOKS: Final = ("_backward_hooks", "_post_accumulate_grad_hooks")
 _GLOBAL_HOOKS: Final = (
@@ -25,15 +25,17 @@ _GLOBAL_HOOKS: Final = (
 
 
 def refusal(cause: str, remedy: str | None = None) -> SettingsError:
-    """Return the error for something that only the loop can do."""
+    """Return the error for something that works only without vectorizing."""
     alternative = f"{remedy}, or " if remedy else ""
     return SettingsError(f"training.vectorize: {cause}; {alternative}remove the setting")
 
 
 def check_trainer(trainer: Any, config: TrainConfig) -> None:
     """Raise `SettingsError` unless a trainer trains with the default loop, on one device."""
-    for name in _REPLACED:
-        if getattr(getattr(trainer, name), "__func__", None) is not getattr(TorchTrainer, name):
+    for name in _LOOP_METHODS:
+        method = getattr(trainer, name)
+        is_overridden = getattr(method, "__func__", None) is not getattr(TorchTrainer, name)
+        if is_overridden:
             raise refusal(f"{type(trainer).__name__} has its own {name}, and only the default loop is vectorized")
     if config.mixed_precision:
         raise refusal("it cannot be combined with training.mixedPrecision", "remove that")

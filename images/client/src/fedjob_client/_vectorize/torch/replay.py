@@ -18,7 +18,7 @@ from fedjob_client._vectorize.torch.program import Call, Program, Ref, leaves
 from fedjob_client._vectorize.torch.wide import WIDTH, rule_for
 
 aten: Final = torch.ops.aten
-_BOUND: Final = (
+_FAST_FORMS: Final = (
     {
         op: getattr(torch, op.overloadpacket.__name__)
         for op in (
@@ -45,10 +45,11 @@ class _Instruction(NamedTuple):
     named: dict[str, Any]
     named_getters: list[tuple[str, _Getter]]
     slot: int | None
-    """The block of a single result that needs no check."""
+    """The slot of the result, if there is exactly one and it is sure to have the recorded layout."""
     results: list[tuple[int, Ref, bool]]
-    """Otherwise: position, layout, and whether that is contiguous."""
+    """Without `slot`, for each result: its position, its recorded layout, and whether that is contiguous."""
     freed: list[int]
+    """The slots that no later instruction needs."""
 
 
 class Replay:
@@ -60,15 +61,17 @@ class Replay:
     def __init__(self, program: Program, state: Sequence[Ref], *, is_wide: bool, descends: bool) -> None:
         self._program = program
         self._is_wide = is_wide
-        self._state = len(state)
+        self._model_slots = len(state)
         calls, updates = _descending(program, state) if descends else (list(program.calls), [])
         written = {slot for call in calls for slot in call.written}
         self._inputs = [ref.slot for ref in program.inputs]
-        self._changed = written.intersection([*self._inputs, *program.literals])
+        self._overwritten_inputs = written.intersection([*self._inputs, *program.literals])
         self._whole = {ref for call in calls for ref in call.results if ref}
+        """The tensors that are a whole block as it is stored, and so need no view."""
         self._whole |= {ref for ref in program.inputs if ref.is_contiguous}
         self._windows: dict[Ref, int] = {}
-        """Those on the model, with numbers below 0."""
+        """The views of the model that `bind` creates. Their keys are -1, -2, ..., so that they collide with no slot."""
+        # Constant tensors of ones, such as the one that starts the backward pass, are also created by `bind`.
         ones = [call for call in calls if call.op is aten.ones_like.default and _created(call).slot not in written]
         self._ones = [_created(call) for call in ones]
         calls = [call for call in calls if call not in ones]
@@ -78,6 +81,7 @@ class Replay:
         self._metrics = [self._getter(ref) for ref in metrics]
         needed = {*range(len(state)), *(ref.slot for ref in (*gradients.values(), *metrics))}
         instructions = []
+        # Going backwards, the first call that uses a block is its last use, after which it can be freed.
         for call in reversed([*calls, *updates]):
             used = {ref.slot for ref in (*call.refs, *call.results) if ref}
             instructions.append(self._instruction(call, sorted(used - needed)))
@@ -94,7 +98,7 @@ class Replay:
         return replay
 
     def bind(self, state: Sequence[Any]) -> dict[int, Any]:
-        """Return the tensors that all steps on some blocks of a model use."""
+        """Create the tensors that all steps on a model's blocks share: views of the model, literals and ones."""
         blocks = dict(enumerate(state))
         lanes = (WIDTH,) if self._is_wide else ()
         bound = {number: self._window(ref)(blocks) for ref, number in self._windows.items()}
@@ -108,7 +112,7 @@ class Replay:
     def run(self, bound: dict[int, Any], inputs: Sequence[Any], rate: float) -> tuple[dict[int, Any], list[Any]]:
         """Return the gradients as blocks with the clients as the first axis, and the metrics that are tensors."""
         blocks = bound | dict(zip(self._inputs, inputs, strict=True))
-        for changed in self._changed:  # a lane may be trained again
+        for changed in self._overwritten_inputs:  # the same inputs may be replayed again, so the step writes to copies
             blocks[changed] = blocks[changed].clone()
         for instruction in self._updates:
             instruction.named["alpha"] = -rate
@@ -133,29 +137,39 @@ class Replay:
         return gradients, [getter(blocks) for getter in self._metrics]
 
     def _instruction(self, call: Call, freed: list[int]) -> _Instruction:
-        function = rule_for(call) if self._is_wide else _BOUND.get(call.op, call.op)
-        is_bound = not self._is_wide and call.op in _BOUND
-        if not (self._is_wide or is_bound) and len(call.op._schema.returns) > 1:  # noqa: SLF001 - has no public name
-            function = partial(_flattened, function)
+        function: Callable[..., Any]
+        result_slot = None
+        if self._is_wide:
+            function = rule_for(call)
+        elif call.op in _FAST_FORMS:
+            function = _FAST_FORMS[call.op]
+            if len(call.results) == 1 and call.results[0]:
+                result_slot = _created(call).slot
+        elif len(call.op._schema.returns) > 1:  # noqa: SLF001 - has no public name
+            function = partial(_flattened, call.op)
+        else:
+            function = call.op
         return _Instruction(
-            function,
-            list(call.args),
-            [(position, self._getter(item)) for position, item in enumerate(call.args) if _has_ref(item)],
-            dict(call.named),
-            [(name, self._getter(item)) for name, item in call.named.items() if _has_ref(item)],
-            _created(call).slot if is_bound and len(call.results) == 1 and call.results[0] else None,
-            [(position, ref, ref.is_contiguous) for position, ref in enumerate(call.results) if ref],
-            freed,
+            function=function,
+            args=list(call.args),
+            getters=[(position, self._getter(item)) for position, item in enumerate(call.args) if _has_ref(item)],
+            named=dict(call.named),
+            named_getters=[(name, self._getter(item)) for name, item in call.named.items() if _has_ref(item)],
+            slot=result_slot,
+            results=[(position, ref, ref.is_contiguous) for position, ref in enumerate(call.results) if ref],
+            freed=freed,
         )
 
     def _getter(self, value: Any) -> _Getter:
+        """Return a function that fetches an argument from the blocks of a running step."""
         if isinstance(value, tuple):
             getters = [self._getter(item) for item in value]
             return lambda blocks: [getter(blocks) for getter in getters]
         if not isinstance(value, Ref):
             return lambda _: value
-        if value.slot < self._state:
-            return itemgetter(self._windows.setdefault(value, -1 - len(self._windows)))
+        if value.slot < self._model_slots:
+            key = self._windows.setdefault(value, -1 - len(self._windows))
+            return itemgetter(key)
         return itemgetter(value.slot) if value in self._whole else self._window(value)
 
     def _window(self, ref: Ref) -> _Getter:
@@ -182,7 +196,8 @@ def _created(call: Call) -> Ref:
 
 def _conformed(tensor: Any, ref: Ref, is_contiguous: bool) -> Any:  # noqa: FBT001 - called for each operation
     """Return a result in the layout of the recording, which the windows on it assume."""
-    if tensor.is_contiguous() if is_contiguous else tensor.stride() == ref.strides:
+    has_layout = tensor.is_contiguous() if is_contiguous else tensor.stride() == ref.strides
+    if has_layout:
         return tensor
     return ref.empty().copy_(tensor)
 
@@ -199,27 +214,35 @@ def _conformed_wide(tensor: Any, ref: Ref, is_contiguous: bool) -> Any:  # noqa:
 def _descending(program: Program, state: Sequence[Ref]) -> tuple[list[Call], list[Call]]:
     """Return a program's calls, and those that then move the parameters.
 
-    The gradient of a dense layer is a product, which BLAS adds to the weights without storing it.
+    The gradient of a dense layer is a product, which BLAS adds to the weights without storing it. For that, the product
+    moves to the end of the step. So nothing else may use it, and its factors must not change until then.
+
+    ``alpha`` is a placeholder here; `Replay.run` sets it to minus the learning rate.
     """
     calls = list(program.calls)
     updates = []
     uses = [ref.slot for call in calls for ref in call.refs]
     uses += [ref.slot for ref in (*program.gradients.values(), *program.metrics.values()) if isinstance(ref, Ref)]
     for slot, gradient in program.gradients.items():
-        at = next((at for at, call in enumerate(calls) if call.op is aten.mm.default and _is(call, gradient)), None)
-        changing = {*range(len(state)), *(each for call in calls[at:] for each in call.written)}
+        at = next(
+            (at for at, call in enumerate(calls) if call.op is aten.mm.default and _computes(call, gradient)), None
+        )
+        changing = {*range(len(state)), *(written for call in calls[at:] for written in call.written)}
         if at is None or uses.count(gradient.slot) > 1 or any(ref.slot in changing for ref in calls[at].refs):
-            updates.append(Call(aten.add_.Tensor, (state[slot], gradient), {"alpha": -0.5}, (), (slot,)))
+            updates.append(Call(aten.add_.Tensor, (state[slot], gradient), {"alpha": -0.5}, written=(slot,)))
         else:
             product = calls.pop(at)
             weights = replace(_created(product), slot=slot)
-            updates.append(Call(aten.addmm_.default, (weights, *product.args), {"alpha": -0.5}, (), (slot,)))
+            updates.append(Call(aten.addmm_.default, (weights, *product.args), {"alpha": -0.5}, written=(slot,)))
     return calls, updates
 
 
-def _is(call: Call, gradient: Ref) -> bool:
+def _computes(call: Call, gradient: Ref) -> bool:
+    """Return whether a gradient is the whole result of a call."""
     result = call.results[0]
-    return result is not None and (result.slot, result.span, 0) == (gradient.slot, gradient.span, gradient.offset)
+    if result is None:
+        return False
+    return gradient.slot == result.slot and gradient.span == result.span and gradient.offset == 0
 
 
 def _flat(ref: Ref) -> Ref:

@@ -10,13 +10,13 @@ from collections import Counter
 from typing import Final
 
 FIRST_USES: Final = 8
-"""A new program is compared this often, also with moved weights."""
+"""The first so many uses of a program are all checked, also with slightly perturbed weights."""
 SHARE: Final = 1 / 64
-"""The chance of every other step. A fixed interval could meet the same batch in each round."""
+"""The chance that any other step is checked. A fixed interval could hit the same batch in each round."""
 
 
 class Sampling:
-    """The choice of one process, for one class of trainer. It affects no result that is not refused."""
+    """Chooses the steps of one process and class of trainer. A check can refuse a training, but never changes it."""
 
     def __init__(self) -> None:
         self._random = random.Random(0)  # noqa: S311 - no secret
@@ -41,7 +41,8 @@ class Sampling:
         """Count a batch, and return whether to compare it."""
         self._uses[program] += 1
         self._countdown -= 1
-        return self._countdown == 0 or self.is_new(program) or self._random.random() < SHARE
+        is_chosen_batch = self._countdown == 0
+        return is_chosen_batch or self.is_new(program) or self._random.random() < SHARE
 
     def forget_programs(self) -> None:
         """Treat all programs as new."""

@@ -4,6 +4,10 @@
 the operations for each batch, and draws the random numbers, such as dropout masks, in the order of the real loop. The
 steps then need no more of the user's code, and can be replayed later with those of other clients. Keep the control flow
 in step with `TorchTrainer.fit`.
+
+The recorded operations are a `Program`. A `Reach` describes the state that the trainer's code can read, including its
+*constants*: tensors such as class weights. A *shelf* caches the recordings for one such state. A *slot* is the number
+of a tensor of the model.
 """
 
 from collections.abc import Iterator
@@ -53,13 +57,15 @@ class ClientSteps:
         self._config = config
         self._layout = layout
         self._library = library
-        self.copies = True
+        self.copies_constants = True
         """True if the steps have to stay valid when the trainer changes its tensors."""
         self.examples = self.epochs = self.steps = 0
         """Complete after the last step."""
-        self._count = self._skipped = 0
-        self._slots: tuple[int, ...] | None = None
+        self._trained_rows = self._skipped_rows = 0
+        """Both count within the current epoch."""
+        self._gradient_slots: tuple[int, ...] | None = None
         self._is_indexed = False
+        """True for a plain ``DataLoader`` over tensors, whose batches are cut without any code of the user."""
         self._reach = Reach((), [], [])
         self._shelf: dict[Any, Recording] = {}
         self._constants: dict[int, Any] = {}
@@ -68,7 +74,8 @@ class ClientSteps:
         try:
             yield from self._fit()
         except ValueError as error:
-            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self._trainer.num_examples:
+            is_empty_client = str(error).endswith(_NOTHING_TO_SHUFFLE) and not self._trainer.num_examples
+            if not is_empty_client:
                 raise
 
     def _fit(self) -> Iterator[Batch | Flush]:
@@ -85,22 +92,25 @@ class ClientSteps:
         self._is_indexed = is_indexed(loader)
         self._library.sampling.begin_training(trainer.context.index, config.round, self._certain_batches(loader))
         loader = with_checked_counts(loader, trainer, config.batch_size)
-        for epoch in range(config.local_steps or config.epochs):
-            before = self._count
+        most_epochs = config.local_steps or config.epochs  # each epoch has at least one step
+        for epoch in range(most_epochs):
+            previous_rows = self._trained_rows
             batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(loader, trainer.model)
             yield from self._epoch(batches, epoch)
-            if before and not self._count:
+            if previous_rows and not self._trained_rows:
                 raise DataError(
                     f"training: epoch {epoch + 1} has no examples; make_loader has to return batches that repeat"
                 )
             self.epochs += 1
             if config.local_steps and size is None:
-                size = self._count + self._skipped + trainer._fedjob_count_rest(batches, config)  # noqa: SLF001
-            if config.local_steps and (self.steps == config.local_steps or not self._count):
+                size = self._trained_rows + self._skipped_rows + trainer._fedjob_count_rest(batches, config)  # noqa: SLF001
+            if config.local_steps and (self.steps == config.local_steps or not self._trained_rows):
                 break
-        if versions != [item._version for item in state]:  # noqa: SLF001 - also after a recording, which undoes its writes
+        # Any write raises a tensor's version, even one that a recording has undone. So the values decide.
+        if versions != [item._version for item in state]:  # noqa: SLF001 - has no public name
             self._layout.check_loaded(trainer.model)
-        self.examples = (size or self._count + self._skipped) if self._count else 0
+        epoch_rows = size or self._trained_rows + self._skipped_rows
+        self.examples = epoch_rows if self._trained_rows else 0
 
     def _certain_batches(self, loader: Any) -> int:
         """Return a number of batches that the training will reach, if it has any."""
@@ -112,23 +122,23 @@ class ClientSteps:
 
     def _epoch(self, batches: Iterator[Any], epoch: int) -> Iterator[Batch | Flush]:
         config = self._config
-        group = self._config.gradient_accumulation or 1
+        batches_per_step = self._config.gradient_accumulation or 1
         _to_training(self._trainer.model)
-        self._count = self._skipped = 0
+        self._trained_rows = self._skipped_rows = 0
         sizes: list[int] = []
         # The user's code between two steps may change what they read.
-        runs_own_code = not self._is_indexed or self._trainer._fedjob_has_own("count")  # noqa: SLF001
+        runs_user_code = not self._is_indexed or self._trainer._fedjob_has_own("count")  # noqa: SLF001
         for number, batch in enumerate(batches):
-            step = self._batch(batch, epoch, looks_again=runs_own_code or not number)
+            step = self._batch(batch, epoch, may_have_changed=runs_user_code or number == 0)
             if step.program.is_skipped:
-                if self._skipped:
+                if self._skipped_rows:
                     raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
-                self._skipped = 1
+                self._skipped_rows = 1
                 continue
-            self._count += step.rows
+            self._trained_rows += step.rows
             sizes.append(max(step.rows, 1))
             yield step
-            if len(sizes) == group:
+            if len(sizes) == batches_per_step:
                 yield from self._end_step(sizes)
                 if self.steps == config.local_steps:
                     return
@@ -138,10 +148,10 @@ class ClientSteps:
     def _end_step(self, sizes: list[int]) -> Iterator[Flush]:
         self.steps += 1
         if (self._config.gradient_accumulation or 1) > 1:
-            yield Flush(self._slots or (), sum(sizes))
+            yield Flush(self._gradient_slots or (), sum(sizes))
         sizes.clear()
 
-    def _batch(self, batch: Any, epoch: int, *, looks_again: bool) -> Batch:
+    def _batch(self, batch: Any, epoch: int, *, may_have_changed: bool) -> Batch:
         trainer = self._trainer
         self._config.check_cancelled()
         rows = trainer.count(batch)
@@ -149,12 +159,13 @@ class ClientSteps:
             batch = copied(on_device(trainer.device, batch))
         elif trainer.device.type != "cpu":
             batch = on_device(trainer.device, batch)
-        if looks_again:
+        if may_have_changed:
             self._reach = self._library.code.reach(trainer)
             self._shelf = self._library.shelf(self._reach)
             self._constants = {}
         tensors: list[Any] = []
-        description = described(batch, tensors), rows == 1
+        is_single_row = rows == 1  # BatchNorm may refuse such a batch, so it is recorded separately
+        description = described(batch, tensors), is_single_row  # also fills tensors
         recording = self._shelf.get(description)
         if recording is None or not recording.fits(self._reach):
             recording = self._shelf[description] = self._library.record(trainer, self._layout, self._reach, batch, rows)
@@ -180,14 +191,14 @@ class ClientSteps:
         comparison.check(moves_weights=library.sampling.is_new(recording.program.key))
 
     def _check_slots(self, slots: tuple[int, ...]) -> None:
-        if self._slots not in (None, slots):  # each parameter would need its own count of steps
+        if self._gradient_slots not in (None, slots):  # each parameter would need its own count of steps
             raise refusal("the parameters that get a gradient differ between the batches of a client")
-        self._slots = slots
+        self._gradient_slots = slots
 
     def _constant(self, number: int) -> Any:
         if number not in self._constants:
             block = block_of(self._reach.tensors[number].detach())
-            self._constants[number] = block.clone() if self.copies else block
+            self._constants[number] = block.clone() if self.copies_constants else block
         return self._constants[number]
 
 
@@ -197,7 +208,7 @@ def _drawn(draw: Draw) -> Any:
 
 
 def _to_training(model: Any) -> None:
-    """Do as ``model.train()``, which takes long also if nothing changes."""
+    """Call ``model.train()`` only if it may change something, since it is slow."""
     layers = [model]
     for layer in layers:
         if not layer.training or type(layer).train is not torch.nn.Module.train:

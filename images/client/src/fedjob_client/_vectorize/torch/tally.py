@@ -14,11 +14,11 @@ from fedjob_client.torch._loop import Means
 from fedjob_client.trainer import Metrics
 
 UNREAD_STEPS: Final = 64
-"""A GPU has to finish its work whenever metrics are read."""
+"""The tensors are read after this many steps."""
 
 
 class Tally:
-    """Adds the metrics of steps, for each client in the order of its own."""
+    """Adds up each client's metrics, in the order of that client's steps."""
 
     def __init__(self) -> None:
         self._means: defaultdict[tuple[int, int], Means] = defaultdict(Means)
@@ -31,7 +31,7 @@ class Tally:
             self._read()
 
     def epochs(self, lane: int, count: int) -> list[Metrics]:
-        """Return the metrics of a client."""
+        """Return a client's mean metrics for each of its first ``count`` epochs."""
         self._read()
         return [self._means[lane, epoch].means() for epoch in range(count)]
 
@@ -41,6 +41,7 @@ class Tally:
             for lane, batch in batches.items():
                 lane_values = (column[lane] if type(column) is list else column for column in columns)
                 metrics = batch.program.metrics.items()
-                means = {name: next(lane_values) if type(value) is Ref else value for name, value in metrics}
-                self._means[lane, batch.epoch].add(means, batch.rows)
+                # A `Ref` stands for the next tensor of the replay. Any other value was a plain number when recorded.
+                values = {name: next(lane_values) if type(value) is Ref else value for name, value in metrics}
+                self._means[lane, batch.epoch].add(values, batch.rows)
         self._unread.clear()

@@ -3,6 +3,9 @@
 This is the inner loop of ``training.vectorize``. Each client, or *lane*, has a queue of steps. In every iteration, the
 lanes whose next steps have the same recording take them in one *wide* replay. A lane with an unusual batch, such as a
 short last one, takes it alone.
+
+A step is a `Batch`, or with gradient accumulation a `Flush`, which applies the summed gradients. A *correction* is a
+term that an algorithm such as Scaffold adds to every gradient.
 """
 
 from collections import defaultdict, deque
@@ -21,6 +24,7 @@ from fedjob_client._vectorize.torch.tally import Tally
 from fedjob_client._vectorize.torch.wide import WIDTH
 
 BOUND_REPLAYS: Final = 16
+"""For at most so many recordings, the views of the model on which they work are kept between steps."""
 
 
 class Training:
@@ -33,11 +37,11 @@ class Training:
 
     def alone(self, steps: Iterable[Batch | Flush], correction: Mapping[int, Any]) -> StackedState:
         """Train one client, as lane 0."""
-        rows = self._optimizer.start([correction])
+        state = self._optimizer.start([correction])
         with new_memory(is_filled=False):
             for step in steps:
-                self._step(rows, {0: step}, is_wide=False)
-        return rows
+                self._step(state, {0: step}, is_wide=False)
+        return state
 
     def together(
         self,
@@ -47,63 +51,72 @@ class Training:
         check_cancelled: Callable[[], None],
     ) -> list[Any]:
         """Train up to `WIDTH` clients, and return their models. Each takes the batches that are not wide by itself."""
-        rows = self._optimizer.start([*corrections, *[{}] * (WIDTH - len(lanes))])
+        # A wide replay always computes WIDTH lanes, so unused ones are added.
+        state = self._optimizer.start([*corrections, *[{}] * (WIDTH - len(lanes))])
         queues = {lane: deque(steps) for lane, steps in enumerate(lanes) if steps}
         end_together = len(queues) == len(lanes) and len(set(map(len, lanes))) == 1
-        result = None if end_together else rows.take(range(len(lanes)))
+        # It also overwrites the lanes that have finished, so their models are saved unless all end at once.
+        finished = None if end_together else state.take(range(len(lanes)))
         with _one_thread(), new_memory(is_filled=False):
             while queues:
                 check_cancelled()
                 alike: defaultdict[Any, dict[int, Any]] = defaultdict(dict)
                 for lane, queue in queues.items():
                     step = queue.popleft()
-                    if isinstance(step, Flush) or is_wide(step):
-                        alike[step.slots if isinstance(step, Flush) else step.program.key][lane] = step
+                    if isinstance(step, Flush):
+                        alike[step.slots][lane] = step
+                    elif is_wide(step):
+                        alike[step.program.key][lane] = step
                     else:
-                        lane_state = rows.take([lane])
+                        lane_state = state.take([lane])
                         self._step(lane_state, {lane: step}, is_wide=False)
-                        rows.put([lane], lane_state)
+                        state.put([lane], lane_state)
                 for steps in alike.values():
-                    self._wide_step(rows, steps, waiting=[lane for lane in queues if lane not in steps])
+                    self._wide_step(state, steps, waiting=[lane for lane in queues if lane not in steps])
                 if done := [lane for lane, queue in queues.items() if not queue]:
-                    if result is not None:
-                        result.put(done, rows.take(done))  # from now on their rows hold anything
+                    if finished is not None:
+                        finished.put(done, state.take(done))
                     queues = {lane: queue for lane, queue in queues.items() if queue}
-        return [block[: len(lanes)] for block in rows.values] if result is None else result.values
+        return [block[: len(lanes)] for block in state.values] if finished is None else finished.values
 
-    def _wide_step(self, rows: StackedState, steps: Mapping[int, Any], waiting: Sequence[int]) -> None:
-        kept = rows.take(waiting) if waiting else None
-        self._step(rows, steps, is_wide=True)
-        if kept:
-            rows.put(waiting, kept)
+    def _wide_step(self, state: StackedState, steps: Mapping[int, Any], waiting: Sequence[int]) -> None:
+        """Step all lanes, and then undo that for the ``waiting`` ones, which have a different step."""
+        saved = state.take(waiting) if waiting else None
+        self._step(state, steps, is_wide=True)
+        if saved:
+            state.put(waiting, saved)
 
-    def _step(self, rows: StackedState, steps: Mapping[int, Any], *, is_wide: bool) -> None:
+    def _step(self, state: StackedState, steps: Mapping[int, Any], *, is_wide: bool) -> None:
         optimizer = self._optimizer
         first = next(iter(steps.values()))
         padded = [steps.get(lane, first) for lane in range(WIDTH)] if is_wide else [first]
         if isinstance(first, Flush):
-            optimizer.step_with_sums(rows, first.slots, [step.rows for step in padded])
+            optimizer.step_with_sums(state, first.slots, [step.rows for step in padded])
             return
         inputs = first.inputs
         if is_wide:
             inputs = [torch.stack(blocks) for blocks in zip(*(step.inputs for step in padded), strict=True)]
         replay = Replay.of(first.program, self._layout.refs, is_wide=is_wide, descends=optimizer.is_plain)
-        if replay not in rows.bound:
-            if len(rows.bound) == BOUND_REPLAYS:
-                rows.bound.clear()
-            rows.bound[replay] = replay.bind(rows.values)
+        if replay not in state.bound:
+            if len(state.bound) == BOUND_REPLAYS:
+                state.bound.clear()
+            state.bound[replay] = replay.bind(state.values)
         with torch.inference_mode():
-            gradients, metrics = replay.run(rows.bound[replay], inputs, optimizer.rate)
+            gradients, metrics = replay.run(state.bound[replay], inputs, optimizer.rate)
             self.tally.add(steps, metrics)
             if optimizer.accumulates:
-                optimizer.add(rows, gradients, [max(step.rows, 1) for step in padded])
-            elif not optimizer.is_plain:
-                optimizer.step(rows, gradients)
+                optimizer.add(state, gradients, [max(step.rows, 1) for step in padded])
+            elif not optimizer.is_plain:  # with plain SGD, the replay has moved the weights itself
+                optimizer.step(state, gradients)
 
 
 @contextmanager
 def _one_thread() -> Iterator[None]:
-    """Threads would divide a loop anywhere, and leave rests in the middle of some clients."""
+    """Compute on one thread, so that a client's result does not depend on its lane.
+
+    Threads split a tensor at any element. The last elements of each piece are computed without SIMD, and may round
+    differently.
+    """
     before = torch.get_num_threads()
     torch.set_num_threads(1)
     try:

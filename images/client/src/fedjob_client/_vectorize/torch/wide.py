@@ -1,7 +1,7 @@
 """Run one recorded operation for `WIDTH` clients, so that the bits of each depend on no other.
 
-Every tensor has the clients as its first axis, with the largest stride. An operation runs for all at once only if a
-trial shows that each place gives the same bits; otherwise it runs for one after the other.
+Every tensor has the clients as its first axis, with the largest stride; a client's position there is its *lane*. An
+operation runs for all at once only if a trial shows that each lane gives the same bits, and otherwise lane by lane.
 
 ``training.vectorize`` asks here for the *rule* of each operation in a recorded PyTorch step: a function that does the
 same for all clients. A rule of ours is tried first, such as ``bmm`` for ``mm``, and then ``torch.vmap``. A `Ref`
@@ -36,7 +36,7 @@ def rule_for(call: Call) -> Rule:
     if (key := repr(general)) not in _chosen:
         if len(_chosen) == KEPT_RULES:
             _chosen.clear()
-        _chosen[key] = _tried(general)
+        _chosen[key] = _first_exact_rule(general)
     return _chosen[key]
 
 
@@ -56,7 +56,7 @@ def _renumbered(call: Call) -> Call:
     )
 
 
-def _tried(call: Call) -> Rule:
+def _first_exact_rule(call: Call) -> Rule:
     if not call.refs:
         return partial(_once, call.op)
     direct_rule: Rule | None
@@ -65,7 +65,7 @@ def _tried(call: Call) -> Rule:
     else:
         direct_rule = _RULES[call.op](call) if call.op in _RULES else None
     for rule in (direct_rule, partial(_vmapped, call)):
-        if rule is not None and _is_even(call, rule):
+        if rule is not None and _is_same_in_all_lanes(call, rule):
             return rule
     return partial(one_by_one, call)
 
@@ -81,7 +81,10 @@ def one_by_one(call: Call, *args: Any, **named: Any) -> list[Any]:
         for ref, item in zip(call.refs, stacked, strict=True):
             if ref.slot in call.written and not torch.equal(item[lane], copies[id(ref)]):
                 item[lane].copy_(copies[id(ref)])
-    return [ref and torch.stack([each[at] for each in results]) for at, ref in enumerate(call.results)]
+    return [
+        torch.stack([lane_results[at] for lane_results in results]) if ref else None
+        for at, ref in enumerate(call.results)
+    ]
 
 
 def _with_numbers(call: Call, named: Mapping[str, Any]) -> Call:
@@ -98,6 +101,7 @@ def _tensors(value: Any) -> list[Any]:
 
 
 def _once(op: Any, *args: Any, **named: Any) -> list[Any]:
+    """Run an operation without tensor arguments, such as ``zeros``, once for all lanes."""
     return [item.expand(WIDTH, *item.shape) for item in leaves(op(*args, **named))]
 
 
@@ -108,20 +112,27 @@ def _vmapped(call: Call, *args: Any, **named: Any) -> list[Any]:
     def single(*tensors: Any) -> list[Any]:
         by_ref = dict(zip(map(id, refs), tensors, strict=True))
         results = leaves(call.run(lambda ref: by_ref[id(ref)]))
-        return [item for item, ref in zip(results, call.results, strict=False) if ref] or [tensors[0]]
+        created = [item for item, ref in zip(results, call.results, strict=False) if ref]
+        return created or [tensors[0]]  # vmap needs an output, even from an operation that works in place
 
     stacked = _tensors((args, tuple(named.values())))
     _check_indices(call, args)
     input_storages = set(map(storage_id, stacked))  # a later operation may write to a result
     outputs = (item.clone() if storage_id(item) in input_storages else item for item in torch.vmap(single)(*stacked))
-    return [ref and next(outputs) for ref in call.results]
+    return [next(outputs) if ref else None for ref in call.results]
 
 
 def _check_indices(call: Call, args: Sequence[Any]) -> None:
-    """Raise the loop's error for a row that a table lacks. vmap joins the tables, so it would read a neighbour's."""
-    if call.op is aten.embedding.default and args[1].numel():
-        least, most = torch.aminmax(args[1])
-        if least < 0 or most >= args[0].shape[1]:
+    """Raise PyTorch's error for an index outside an embedding table.
+
+    ``vmap`` joins the tables of all clients, so such an index would silently read another client's row.
+    """
+    if call.op is not aten.embedding.default:
+        return
+    tables, indices = args[:2]
+    if indices.numel():
+        least, most = torch.aminmax(indices)
+        if least < 0 or most >= tables.shape[1]:
             raise IndexError("index out of range in self")
 
 
@@ -129,18 +140,20 @@ def _check_indices(call: Call, args: Sequence[Any]) -> None:
 
 
 def _pointwise(call: Call) -> Rule:
+    """Return the rule of an elementwise operation. For broadcasting, a bias ``(WIDTH, n)`` gets axes of size 1."""
     refs = call.refs
     rank = max(len(ref.shape) for ref in refs)
-    device = max(refs, key=lambda ref: ref.device.type != "cpu").device
+    device = next((ref.device for ref in refs if ref.device.type != "cpu"), refs[0].device)
     if all(len(ref.shape) == rank and ref.device == device for ref in refs):
         return call.op  # type: ignore[no-any-return]
-    real = next((ref.dtype for ref in refs if ref.shape and ref.dtype.is_floating_point), None)
+    float_type = next((ref.dtype for ref in refs if ref.shape and ref.dtype.is_floating_point), None)
 
     def aligned(item: Any) -> Any:
         if not isinstance(item, torch.Tensor) or (item.ndim > rank and item.device == device):
             return item
         # A single number takes the type of the other tensors, and may be on the CPU.
-        kind = real if item.ndim == 1 and real and item.is_floating_point() else item.dtype
+        is_float_scalar = item.ndim == 1 and item.is_floating_point()
+        kind = float_type if is_float_scalar and float_type else item.dtype
         return item.to(device, kind).view(WIDTH, *[1] * (rank + 1 - item.ndim), *item.shape[1:])
 
     return lambda *args, **named: call.op(*map(aligned, args), **named)
@@ -157,7 +170,8 @@ def _along(position: int) -> Callable[[Call], Rule | None]:
         axes = call.args[position] if len(call.args) > position else None
         if axes is None or axes == () or not call.refs[0].shape:
             return None
-        later = tuple(axis + (axis >= 0) for axis in leaves(axes))
+        # The lanes come first, which shifts each axis that is counted from the front.
+        later = tuple(axis + 1 if axis >= 0 else axis for axis in leaves(axes))
         shifted = later if isinstance(axes, tuple) else later[0]
         return lambda *args, **named: call.op(*args[:position], shifted, *args[position + 1 :], **named)
 
@@ -165,32 +179,42 @@ def _along(position: int) -> Callable[[Call], Rule | None]:
 
 
 def _of_all(op: Any) -> Callable[[Call], Rule]:
+    """Return the rule of a reduction over all of a client's elements; ``op`` is its form that takes axes."""
     return lambda _: lambda tensor, **named: op(tensor.reshape(WIDTH, -1), (1,), **named)
 
 
 def _nll_loss(call: Call) -> Rule | None:
-    def forward(logs: Any, targets: Any, weights: Any, _: int, ignored: int) -> tuple[Any, Any]:
-        classes, shares = _shares(targets, weights, ignored, logs.dtype)
-        picked = logs.gather(2, classes.unsqueeze(2)).squeeze(2).where(targets != ignored, 0)
-        total = shares.sum(1)
-        return (picked * shares).sum(1).neg_().div_(total), total
+    def forward(log_probabilities: Any, targets: Any, weights: Any, _: int, ignored: int) -> tuple[Any, Any]:
+        classes, row_weights = _classes_and_weights(targets, weights, ignored, log_probabilities.dtype)
+        picked = log_probabilities.gather(2, classes.unsqueeze(2)).squeeze(2).where(targets != ignored, 0)
+        total = row_weights.sum(1)
+        return (picked * row_weights).sum(1).neg_().div_(total), total
 
-    return forward if len(call.refs[0].shape) == 2 and call.args[3] == _MEAN else None
+    is_matrix = len(call.refs[0].shape) == 2  # of log-probabilities: (rows, classes)
+    reduction = call.args[3]
+    return forward if is_matrix and reduction == _MEAN else None
 
 
 def _nll_loss_backward(call: Call) -> Rule | None:
-    def backward(gradient: Any, logs: Any, targets: Any, weights: Any, _: int, ignored: int, total: Any) -> Any:
-        classes, shares = _shares(targets, weights, ignored, logs.dtype)
-        values = (shares * (-gradient / total).unsqueeze(1)).where(targets != ignored, 0)
-        return torch.zeros_like(logs).scatter_(2, classes.unsqueeze(2), values.unsqueeze(2))
+    def backward(
+        gradient: Any, log_probabilities: Any, targets: Any, weights: Any, _: int, ignored: int, total: Any
+    ) -> Any:
+        classes, row_weights = _classes_and_weights(targets, weights, ignored, log_probabilities.dtype)
+        values = (row_weights * (-gradient / total).unsqueeze(1)).where(targets != ignored, 0)
+        return torch.zeros_like(log_probabilities).scatter_(2, classes.unsqueeze(2), values.unsqueeze(2))
 
-    return backward if len(call.refs[1].shape) == 2 and call.args[4] == _MEAN else None
+    is_matrix = len(call.refs[1].shape) == 2
+    reduction = call.args[4]
+    return backward if is_matrix and reduction == _MEAN else None
 
 
-def _shares(targets: Any, weights: Any, ignored: int, dtype: Any) -> tuple[Any, Any]:
-    counts = targets != ignored
-    classes = (targets * counts).long()
-    return classes, counts.to(dtype) if weights is None else weights.gather(1, classes) * counts
+def _classes_and_weights(targets: Any, weights: Any, ignored: int, dtype: Any) -> tuple[Any, Any]:
+    """Return each row's class, and its weight in the loss. Both are 0 for a row whose target is ``ignored``."""
+    is_counted = targets != ignored
+    classes = (targets * is_counted).long()
+    if weights is None:
+        return classes, is_counted.to(dtype)
+    return classes, weights.gather(1, classes) * is_counted
 
 
 _MEAN: Final = 1
@@ -199,7 +223,7 @@ _POINTWISE: Final = frozenset(
     {aten._to_copy.default, aten.copy_.default, aten.fill_.Scalar, aten.zero_.default}  # noqa: SLF001
     | {aten.ones_like.default, aten.zeros_like.default, aten.empty_like.default}
 )
-"""They lack PyTorch's tag."""
+"""Elementwise operations that PyTorch does not tag as such."""
 _RULES: Final[dict[Any, Callable[[Call], Rule | None]]] = {
     aten.mm.default: lambda _: torch.bmm,
     aten.addmm.default: lambda _: _addmm,
@@ -221,25 +245,30 @@ _RULES: Final[dict[Any, Callable[[Call], Rule | None]]] = {
 # The trial
 
 
-def _is_even(call: Call, rule: Rule) -> bool:
-    """Return whether a rule gives the operation's result, with the same bits in each place and beside NaN."""
+def _is_same_in_all_lanes(call: Call, rule: Rule) -> bool:
+    """Return whether a rule gives the operation's result, with the same bits in each lane, even if others hold NaN."""
     generator = torch.Generator().manual_seed(0)
     try:
         with warnings.catch_warnings(), new_memory(is_filled=True):
             warnings.filterwarnings("error", ".*performance drop.*")  # vmap would loop, and without copies
             return all(_passes(call, rule, generator, trial) for trial in range(TRIALS))
     except torch.OutOfMemoryError:
-        raise  # another process would decide otherwise
+        raise  # the choice of a rule must not depend on the free memory, or runs would differ
     except (RuntimeError, TypeError, ValueError, IndexError, AssertionError, UserWarning):
         return False
 
 
 def _passes(call: Call, rule: Rule, generator: Any, trial: int) -> bool:
+    """Give all lanes the same random arguments, and compare the rule's results with those of the plain operation."""
     sizes: dict[int, Ref] = {}
     for ref in call.refs:
-        sizes[ref.slot] = replace(ref, shape=(max(ref.offset + ref.span, sizes.get(ref.slot, _NONE).shape[0]),))
-    single = {slot: _made_up(ref, generator, is_signed=trial % 2 == 1) for slot, ref in sizes.items()}
+        length = ref.offset + ref.span
+        if ref.slot in sizes:
+            length = max(length, sizes[ref.slot].shape[0])
+        sizes[ref.slot] = replace(ref, shape=(length,))
+    single = {slot: _random_block(ref, generator, is_signed=trial % 2 == 1) for slot, ref in sizes.items()}
     blocks = {slot: block.repeat(WIDTH, 1) for slot, block in single.items()}
+    # The last trial fills only every third lane. The NaN in the others shows whether values leak between lanes.
     lanes = slice(1, None, 3) if trial == TRIALS - 1 else slice(None)
     for slot, block in blocks.items():
         if block.is_floating_point():
@@ -257,10 +286,7 @@ def _passes(call: Call, rule: Rule, generator: Any, trial: int) -> bool:
     return all(_agree(ours[lanes], theirs) for ours, theirs in pairs)
 
 
-_NONE: Final = Ref(0, (0,), (1,), 0, None, None)
-
-
-def _made_up(ref: Ref, generator: Any, *, is_signed: bool) -> Any:
+def _random_block(ref: Ref, generator: Any, *, is_signed: bool) -> Any:
     if not (ref.dtype.is_floating_point or ref.dtype is torch.bool):
         return torch.zeros(ref.shape, dtype=ref.dtype, device=ref.device)  # valid as any index
     values = torch.rand(ref.shape, generator=generator, dtype=torch.float64, device="cpu")
@@ -274,11 +300,14 @@ def _made_up(ref: Ref, generator: Any, *, is_signed: bool) -> Any:
 
 
 def _agree(stacked: Any, single: Any) -> bool:
+    """Return whether all lanes of ``stacked`` are identical, and close to ``single``."""
     if stacked.shape[1:] != single.shape or stacked.dtype != single.dtype:
         return False
     if not single.numel():
         return True
-    stacked = stacked.double().nan_to_num(1e30, 2e30, -2e30)
-    single = single.double().nan_to_num(1e30, 2e30, -2e30)
-    largest = float(single.abs().where(single.abs() < 1e30, 0).max())
-    return bool((stacked == stacked[0]).all()) and torch.allclose(stacked[0], single, 1e-3, 1e-4 * (largest + 1))
+    # NaN and the infinities become distinct numbers, so that they can be compared.
+    stacked = stacked.double().nan_to_num(nan=1e30, posinf=2e30, neginf=-2e30)
+    single = single.double().nan_to_num(nan=1e30, posinf=2e30, neginf=-2e30)
+    largest_finite = float(single.abs().where(single.abs() < 1e30, 0).max())
+    are_lanes_identical = bool((stacked == stacked[0]).all())
+    return are_lanes_identical and torch.allclose(stacked[0], single, rtol=1e-3, atol=1e-4 * (largest_finite + 1))

@@ -21,10 +21,10 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.torch._loop import Means, on_device
 from fedjob_client.torch._ranks.mean_loss import CHECKED_BATCHES, check_mean_loss
 
-MEETING: Final = timedelta(minutes=2)
-"""All ranks are ready before they meet, so this only passes if one dies just then."""
-WAITING: Final = timedelta(days=1)
-"""For the slowest rank in a step. The round's deadline cancels a training that hangs."""
+JOIN_TIMEOUT: Final = timedelta(minutes=2)
+"""All ranks are ready before they join, so this only expires if one dies just then."""
+STEP_TIMEOUT: Final = timedelta(days=1)
+"""The wait for the slowest rank. It can be this long, since the round's deadline cancels a training that hangs."""
 BUCKET_BYTES: Final = 32 << 20
 
 
@@ -35,11 +35,12 @@ def joined(file: str, rank: int, ranks: int, device: Any) -> Iterator[None]:
         hook = sys.excepthook
         store = distributed.FileStore(file, ranks)
         backend = "nccl" if device.type == "cuda" else "gloo"
-        distributed.init_process_group(backend, store=store, rank=rank, world_size=ranks, timeout=MEETING)
+        distributed.init_process_group(backend, store=store, rank=rank, world_size=ranks, timeout=JOIN_TIMEOUT)
         sys.excepthook = hook  # PyTorch wraps it each time
         try:
             groups = distributed.distributed_c10d
-            (getattr(groups, "set_timeout", None) or groups._set_pg_timeout)(WAITING)  # noqa: SLF001 - its older name
+            set_timeout = getattr(groups, "set_timeout", None) or groups._set_pg_timeout  # noqa: SLF001 - its older name
+            set_timeout(STEP_TIMEOUT)
             yield
         finally:
             distributed.destroy_process_group()
@@ -52,6 +53,7 @@ def abort() -> None:
 
 
 def _private_network() -> dict[str, str]:
+    """Return the environment variables that keep gloo and NCCL on the loopback interface."""
     loopback = next((name for _, name in socket.if_nameindex() if name in ("lo", "lo0")), None)
     if loopback is None:
         raise SettingsError("gpus: training on several needs the loopback interface of Linux or macOS; set gpus: 1")
@@ -81,9 +83,9 @@ class _Objective(torch.nn.Module):  # type: ignore[misc,unused-ignore]
 
     def __init__(self, trainer: Any) -> None:
         super().__init__()
-        # A rank without examples has to take part, and only a gradient makes it do so.
+        # A rank takes part in the averaging only if it has a gradient. This gives one to a rank without examples.
         self.anchor = torch.nn.Parameter(torch.zeros((), device=trainer.device))
-        # Without an unused parameter, PyTorch advises users against an option that they have not set.
+        # If all parameters were used, PyTorch would warn users about find_unused_parameters, which we have set.
         self.unused = torch.nn.Parameter(torch.zeros((), device=trainer.device))
         self.model = trainer.model
 
@@ -98,11 +100,15 @@ class Rank:
         self._trainer = trainer
         self._precision = precision
         self._wrapped = DistributedDataParallel(_Objective(trainer), find_unused_parameters=True)
-        self._unchecked = CHECKED_BATCHES if distributed.get_rank() == 0 else 0
+        self._batches_to_check = CHECKED_BATCHES if distributed.get_rank() == 0 else 0
         self._buckets = _buckets([item for item in trainer.model.parameters() if item.requires_grad])
 
     def add_gradient(self, part: Any, weight: float, sums: Means | None, *, is_last: bool) -> None:
-        """Add the gradient of a part's weighted loss, if there is a part; with ``is_last``, average over the ranks."""
+        """Add the gradient of ``weight`` times the loss of this rank's part of a batch, if it has one.
+
+        ``is_last`` marks the last batch before an optimizer step, where the gradients of all ranks are averaged.
+        The part's metrics are added to ``sums``.
+        """
         trainer = self._trainer
         results = []
 
@@ -121,8 +127,8 @@ class Rank:
             return
         for outputs, targets, loss in results:
             sums.add({"loss": loss, **trainer.metrics(outputs, targets)}, trainer.count(part))
-            if self._unchecked:
-                self._unchecked -= 1
+            if self._batches_to_check:
+                self._batches_to_check -= 1
                 check_mean_loss(trainer, part, (outputs, targets), self._precision)
 
     def share_weights(self) -> None:
@@ -131,7 +137,7 @@ class Rank:
         with torch.no_grad():
             for bucket in self._buckets:
                 flat = torch.cat([item.reshape(-1) for item in bucket])
-                distributed.broadcast(flat.view(torch.uint8), 0)
+                distributed.broadcast(flat.view(torch.uint8), src=0)
                 if not is_first:
                     for item, values in zip(bucket, flat.split([item.numel() for item in bucket]), strict=True):
                         item.copy_(values.view(item.shape))
@@ -145,12 +151,14 @@ class Rank:
 
 
 def _buckets(parameters: Sequence[Any]) -> list[list[Any]]:
-    """Group parameters of one type, since a message for each would take longer than their bytes."""
+    """Group parameters of one type into a few large messages, which is faster than one message for each."""
     buckets: list[list[Any]] = []
     size = 0
+    dtype = None
     for item in sorted(parameters, key=lambda item: str(item.dtype)):
-        if not buckets or buckets[-1][0].dtype != item.dtype or size + item.nbytes > BUCKET_BYTES:
+        if item.dtype != dtype or size + item.nbytes > BUCKET_BYTES:
             buckets.append([])
+            dtype = item.dtype
             size = 0
         buckets[-1].append(item)
         size += item.nbytes

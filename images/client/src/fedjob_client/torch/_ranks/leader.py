@@ -44,25 +44,29 @@ def on_ranks(trainer: Any, stepper: Stepper, devices: Sequence[Any], config: Tra
     others = processes()
     ranks = len(devices)
     others.start(ranks - 1)
-    copy = replica.packed(trainer)
-    # The stack is left after the watch: leaving the group could wait for ranks, unless they are stopped before.
+    pickled_trainer = replica.packed(trainer)
+    # The order matters: after a failure, `watched` stops the other ranks before the stack leaves the process group,
+    # which could otherwise wait for them.
     with _meeting_place() as file, ExitStack() as stack, others.watched(config.check_cancelled, group.abort):
         for rank in range(1, ranks):
-            others.tell(rank, _beginning(copy, rank, devices, file, config))
-        others.answers()
-        stack.enter_context(group.joined(file, 0, ranks, trainer.device))
+            others.tell(rank, _beginning(pickled_trainer, rank, devices, file, config))
+        others.answers()  # waits until all are ready
+        stack.enter_context(group.joined(file, rank=0, ranks=ranks, device=trainer.device))
         first_rank = group.Rank(trainer, partial(in_precision, trainer.device, config.mixed_precision))
         stack.callback(first_rank.close)
         yield _SplitLoop(trainer, stepper, first_rank, ranks)
         for rank in range(1, ranks):
             others.tell(rank, End())
         stack.close()
-        others.answers()
+        others.answers()  # waits until all have left the group
 
 
 @contextmanager
 def _meeting_place() -> Iterator[str]:
-    """Yield a private file. It has no folder of its own: a store that outlives its folder waits for it for minutes."""
+    """Yield a private file through which the ranks find each other.
+
+    It is not in a temporary folder, since PyTorch's ``FileStore`` waits for minutes if its folder has been deleted.
+    """
     descriptor, file = tempfile.mkstemp(prefix="fedjob-ranks-")
     os.close(descriptor)
     try:
@@ -90,11 +94,11 @@ def _beginning(trainer: bytes, rank: int, devices: Sequence[Any], file: str, con
 
 
 def _check(trainer: Any, stepper: Stepper) -> None:
-    """Refuse what would get only a part of its gradient."""
+    """Refuse a trainer whose gradients the ranks could not combine correctly."""
     parameters = set(trainer.model.parameters())
     problem = None
     groups = getattr(stepper.optimizer, "param_groups", ())
-    if any(item not in parameters for each in groups for item in each["params"]):
+    if any(item not in parameters for param_group in groups for item in param_group["params"]):
         problem = "the optimizer has parameters outside self.model; move them into it"
     elif any(item._backward_hooks or item._post_accumulate_grad_hooks for item in parameters):  # noqa: SLF001 - no public name
         problem = "a parameter has a hook, which other ranks would lack; change gradients in the optimizer's step"
@@ -105,9 +109,11 @@ def _check(trainer: Any, stepper: Stepper) -> None:
 
 
 class _SplitLoop(Loop):
-    def __init__(self, trainer: Any, stepper: Stepper, own: group.Rank, ranks: int) -> None:
+    """The default loop, with each batch divided among the ranks."""
+
+    def __init__(self, trainer: Any, stepper: Stepper, first_rank: group.Rank, ranks: int) -> None:
         super().__init__(trainer, stepper)
-        self._own = own
+        self._first_rank = first_rank
         self._ranks = ranks
         self._min_rows = 2 if _single_rows.batch_norms(trainer.model) else 1
         self._is_averaged = False
@@ -120,28 +126,30 @@ class _SplitLoop(Loop):
         parts = [part for part in parts_of(batch, self._ranks, count, min_rows=self._min_rows) if count(part)]
         if len(parts) < 2:
             return super()._train(batch, sums)
-        stepper.batch()
+        stepper.batch()  # clears the gradients if a new step begins
         examples = count(batch)
-        weight = stepper.weigh(examples) / examples
-        self._add_gradients([(part, weight * count(part)) for part in parts], sums, is_last=stepper.is_due)
+        weight_per_example = stepper.weigh(examples) / examples
+        weighted_parts = [(part, weight_per_example * count(part)) for part in parts]
+        self._add_gradients(weighted_parts, sums, is_last=stepper.is_due)
         if stepper.is_due:
             stepper.step()
         return True
 
     def _add_gradients(self, weighted: Sequence[tuple[Any, float]], sums: Means | None, *, is_last: bool) -> None:
-        first, *rest = list(weighted) + [(None, 0.0)] * (self._ranks - len(weighted))
+        idle_ranks = self._ranks - len(weighted)
+        (first_part, first_weight), *rest = list(weighted) + [(None, 0.0)] * idle_ranks
         for rank, (part, weight) in enumerate(rest, 1):
             processes().tell(rank, Part(part=part, weight=weight, is_last=is_last, has_metrics=sums is not None))
-        self._own.add_gradient(*first, sums, is_last=is_last)
+        self._first_rank.add_gradient(first_part, first_weight, sums, is_last=is_last)
         self._is_averaged = is_last
 
     @contextmanager
     def _around_step(self) -> Iterator[float]:
         if not self._is_averaged:  # the step's last batch was not split, or the epoch has ended early
-            self._add_gradients([], None, is_last=True)
+            self._add_gradients([], sums=None, is_last=True)
         self._is_averaged = False
-        yield self._ranks  # from the mean of the ranks to their sum
-        self._own.share_weights()
+        yield self._ranks  # the factor that turns the mean of the ranks' gradients into their sum
+        self._first_rank.share_weights()
 
     @override
     def _end_epoch(self, sums: Means) -> None:

@@ -18,32 +18,37 @@ from fedjob_client.torch._loop import on_device
 from fedjob_client.torch._ranks.parts import parts_of, rows_of
 
 CHECKED_BATCHES: Final = 8
-"""Of each training. Class weights do not show in a batch whose halves have the same classes."""
+"""The batches that are checked in each training. One would not do: class weights do not show in a batch whose halves
+have the same classes."""
 ROUNDING_STEPS: Final = 4
+"""The allowed relative difference, in multiples of the resolution of the outputs' type."""
 
 
 def check_mean_loss(
     trainer: Any, part: Any, result: tuple[Any, Any], precision: Callable[[], AbstractContextManager[Any]]
 ) -> None:
     """Raise `TrainerError` if the loss of a part is not the mean of its halves'. ``result`` is that of ``forward``."""
-    counts = [trainer.count(half) for half in parts_of(part, 2, trainer.count, min_rows=1)]
+    counts = [trainer.count(half) for half in parts_of(part, ranks=2, count=trainer.count, min_rows=1)]
     if len(counts) < 2 or not all(counts):
         return
     devices = [trainer.device] if trainer.device.type == "cuda" else []
     try:
         if rows_of(result) != rows_of(part):
             return
-        halves = on_device(trainer.device, parts_of(result, 2, rows_of, min_rows=1))
+        halves = on_device(trainer.device, parts_of(result, ranks=2, count=rows_of, min_rows=1))
         with torch.no_grad(), precision(), torch.random.fork_rng(devices), attributes_restored(trainer):
-            whole, again, *losses = (float(trainer.loss(*each)) for each in (result, result, *halves))
+            whole = float(trainer.loss(*result))
+            again = float(trainer.loss(*result))
+            losses = [float(trainer.loss(*half)) for half in halves]
     except Exception:  # noqa: BLE001 - a loss may need what forward has kept of the whole part
         return
     mean = sum(loss * count for loss, count in zip(losses, counts, strict=True)) / sum(counts)
-    resolution = torch.finfo(result[0].dtype).eps if result[0].is_floating_point() else 0.0
+    outputs, _ = result
+    resolution = torch.finfo(outputs.dtype).eps if outputs.is_floating_point() else 0.0
     tolerance = max(1e-3, ROUNDING_STEPS * resolution) * max(map(abs, losses)) + 1e-6
     is_comparable = whole == again and math.isfinite(whole + mean)  # a random loss tells nothing
     if is_comparable and abs(whole - mean) > tolerance:
-        # Without the values, which describe a few examples and would reach the coordinator.
+        # The message omits the losses, since they describe a few examples, and would leave the site.
         raise TrainerError(
             "splits_batches: the loss of a batch is not the mean of its parts' losses; return a mean over the examples "
             "that count counts, as in cross_entropy(..., weight=..., reduction='none').mean(), or set gpus: 1"

@@ -18,6 +18,7 @@ class Begin:
     """Starts a training. The rank answers ``None`` once it is ready to meet the others."""
 
     trainer: bytes
+    """The pickled trainer, without its data."""
     rank: int
     ranks: int
     device: Any
@@ -26,6 +27,7 @@ class Begin:
     seed: int
     precision: Precision | None
     privacy_source: str | None
+    """The library that adds noise for privacy in the client, if any. The rank then ignores `seed` for a secret one."""
     default_type: Any
     import_path: list[str]
     environment: dict[str, str]
@@ -33,13 +35,16 @@ class Begin:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Part:
-    """Arguments of `Rank.add_gradient`."""
+    """A rank's share of a batch, of which it computes the gradient."""
 
     part: Any
+    """The rows; ``None`` if the batch has none for this rank."""
     weight: float
+    """The factor for their mean loss."""
     is_last: bool
+    """True if an optimizer step follows, so that the ranks average their gradients."""
     has_metrics: bool
-    """False if the part is repeated."""
+    """False if the part is repeated after an overflow of Float16, since its metrics have been counted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +65,7 @@ class Failure:
     message: str
     traceback: str
     time: float
-    """Of the machine's monotonic clock. The first failure is the cause of the others."""
+    """The time on the machine's monotonic clock. The earliest failure is the cause of the others."""
 
 
 def send(connection: Connection, message: object) -> None:

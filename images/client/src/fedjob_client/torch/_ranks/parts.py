@@ -22,16 +22,17 @@ def parts_of(batch: Any, ranks: int, count: Callable[[Any], int], *, min_rows: i
     Args:
         batch: Tensors, arrays and lists of texts, in tuples, lists or dicts. Single values go to every part.
         ranks: Number of ranks.
-        count: The trainer's method.
+        count: Returns the number of examples in a batch or a part.
         min_rows: Fewest rows of a part, if there are several.
 
     Raises:
         TrainerError: The batch cannot be divided by rows.
     """
     rows = rows_of(batch)
-    number = max(min(ranks, rows // min_rows), 1)
-    ends = accumulate((rows // number + (rank < rows % number) for rank in range(number)), initial=0)
-    parts = [_cut(batch, slice(*bounds)) for bounds in pairwise(ends)]
+    part_count = max(min(ranks, rows // min_rows), 1)
+    size, remainder = divmod(rows, part_count)
+    sizes = [size + 1 if rank < remainder else size for rank in range(part_count)]
+    parts = [_cut(batch, slice(start, end)) for start, end in pairwise(accumulate(sizes, initial=0))]
     if (total := sum(map(count, parts))) != count(batch):
         raise TrainerError(f"a batch cannot be split: count gives {count(batch)}, but {total} for its parts; {_REMEDY}")
     return parts
@@ -46,20 +47,23 @@ def rows_of(batch: Any) -> int:
 
 
 def _has_rows(item: Any) -> bool:
+    """Return whether an item has an entry for each example: a tensor, an array, or a list of texts."""
     if isinstance(item, torch.Tensor | np.ndarray):
         return bool(item.ndim)
-    return isinstance(item, tuple | list) and bool(item) and all(isinstance(each, str) for each in item)
+    return isinstance(item, tuple | list) and bool(item) and all(isinstance(entry, str) for entry in item)
 
 
 def _lengths(item: Any) -> Iterator[int]:
     if _has_rows(item):
         yield len(item)
-    elif isinstance(item, Mapping | tuple | list):
-        inner = list(item.values() if isinstance(item, Mapping) else item)
-        if inner and not isinstance(item, Mapping) and all(isinstance(each, int | float) for each in inner):
+    elif isinstance(item, Mapping):
+        for inner in item.values():
+            yield from _lengths(inner)
+    elif isinstance(item, tuple | list):
+        if item and all(isinstance(inner, int | float) for inner in item):
             raise TrainerError("a batch cannot be split: it has a list of numbers; make that a tensor")
-        for each in inner:
-            yield from _lengths(each)
+        for inner in item:
+            yield from _lengths(inner)
     elif not isinstance(item, torch.Tensor | np.ndarray | np.generic | str | int | float | None):
         raise TrainerError(f"a batch cannot be split: it has a {type(item).__name__}; {_REMEDY}")
 
@@ -70,5 +74,5 @@ def _cut(item: Any, rows: slice) -> Any:
     if _has_rows(item):
         return item[rows]
     if isinstance(item, Mapping):
-        return {name: _cut(each, rows) for name, each in item.items()}
-    return [_cut(each, rows) for each in item] if isinstance(item, tuple | list) else item
+        return {name: _cut(inner, rows) for name, inner in item.items()}
+    return [_cut(inner, rows) for inner in item] if isinstance(item, tuple | list) else item

@@ -25,7 +25,7 @@ from fedjob_protocol._runtime.system import DETACHED, IS_UNIX
 PROGRAM: Final = "fedjob_client.torch._ranks.program"
 WATCH_SECONDS: Final = 0.1
 NOTICE_SECONDS: Final = 1.0
-"""A collective operation may notice the end of a rank a moment before its connection does."""
+"""The wait for the cause of a failure: a collective operation may notice a rank's end before its connection does."""
 
 
 class RankError(Exception):
@@ -42,7 +42,7 @@ class _RankProcess:
 
 
 class Processes:
-    """The ranks from 1 on."""
+    """The helper processes: ranks 1, 2 and so on. Rank 0 is the client's own process."""
 
     def __init__(self) -> None:
         self._children: list[_RankProcess] = []
@@ -73,7 +73,7 @@ class Processes:
         send(self._children[rank - 1].connection, message)
 
     def answers(self) -> list[Any]:
-        """Wait for a message of each; raise `EOFError` or `OSError` if one has failed."""
+        """Wait for a message from each rank; raise `EOFError` or `OSError` if one has failed."""
         answers = []
         for child in self._children:
             answer = receive(child.connection)
@@ -85,7 +85,10 @@ class Processes:
 
     @contextmanager
     def watched(self, check_cancelled: Callable[[], None], abort: Callable[[], None]) -> Iterator[None]:
-        """Keep a block from waiting for ranks after a failure or a cancellation, and raise that instead of its effect.
+        """Stop all ranks if one ends or the training is cancelled, so that the block does not wait forever.
+
+        The block then fails with some error of communication, which is replaced by its cause. ``abort`` interrupts
+        the collective operations of this process.
 
         Raises:
             Cancelled: The training was cancelled.
@@ -114,11 +117,11 @@ class Processes:
                 is_done.set()
                 watcher.join()
         except BaseException as error:
-            may_follow = isinstance(error, Exception) and not isinstance(error, Cancelled | ClientError)
+            may_be_consequence = isinstance(error, Exception) and not isinstance(error, Cancelled | ClientError)
             cause: Exception | None = None
             if raised:
                 cause = raised[0]
-            elif may_follow:
+            elif may_be_consequence:
                 cause = self._first_failure()
             self.stop()
             abort()
@@ -143,7 +146,7 @@ class Processes:
         failures = [(child.failure, child.rank) for child in self._children if child.failure]
         if not failures:
             return None
-        failure, rank = min(failures, key=lambda each: each[0].time)
+        failure, rank = min(failures, key=lambda failure_and_rank: failure_and_rank[0].time)
         error = failure.kind(f"rank {rank}: {failure.message}")
         error.__cause__ = RankError(f"in rank {rank}\n{failure.traceback}")
         return error
@@ -165,13 +168,13 @@ def _started(rank: int) -> _RankProcess:
                 sys.executable,
                 "-P",
                 "-m",
-                "fedjob_protocol._runtime.lifeline",
+                "fedjob_protocol._runtime.lifeline",  # runs the program, and ends it when this process ends
                 str(os.getpid()),
                 PROGRAM,
                 str(theirs.fileno()),
             ],
             stdin=subprocess.DEVNULL,
-            stdout=2,  # the client's standard output is for its own parent
+            stdout=2,  # to standard error, since the client's parent reads its standard output
             pass_fds=[theirs.fileno()],
             **DETACHED,
         )
@@ -185,4 +188,4 @@ def _has_died(child: _RankProcess) -> bool:
             answer = receive(child.connection)
             child.failure = answer if isinstance(answer, Failure) else None
         return False
-    return not child.is_killed
+    return not child.is_killed  # its connection has closed

@@ -33,13 +33,13 @@ def main() -> None:
     """Take part in one training after the other."""
     connection = Connection(int(sys.argv[1]))
     os.set_inheritable(connection.fileno(), False)
-    gc.freeze()  # the imports, so that collecting a replica is quick
+    gc.freeze()  # exempts the imported modules, so that the garbage collection after each training is quick
     while True:
         try:
             _train(connection, receive(connection))
             gc.collect()
             torch.cuda.empty_cache()
-            send(connection, None)
+            send(connection, None)  # the training has ended
         except BaseException as error:  # noqa: BLE001 - a trainer may raise anything
             _fail(connection, error)
 
@@ -51,23 +51,24 @@ def _train(connection: Connection, begin: Begin) -> None:
     torch.set_default_dtype(begin.default_type)
     if begin.privacy_source:
         mark_private(begin.privacy_source)
+    # `named` converts errors of the GPU's driver to ours.
     with named("training on the GPU"), reproducible():
         if begin.device.type == "cuda":
             torch.cuda.set_device(begin.device)
         trainer = replica.unpacked(begin.trainer, begin.device)
         torch.set_num_threads(trainer.context.threads)
-        send(connection, None)
+        send(connection, None)  # ready to join the process group
         with joined(begin.file, begin.rank, begin.ranks, begin.device):
             try:
                 with named("training on the GPU"):
                     rank = Rank(trainer, partial(in_precision, begin.device, begin.precision))
                     seed_training(begin.seed)
-                    _follow(connection, rank)
-            except BaseException as error:  # noqa: BLE001 - leaving the group could wait for the others
+                    _process_batches(connection, rank)
+            except BaseException as error:  # noqa: BLE001 - exit at once: leaving the group could wait for other ranks
                 _fail(connection, error)
 
 
-def _follow(connection: Connection, rank: Rank) -> None:
+def _process_batches(connection: Connection, rank: Rank) -> None:
     sums = Means()
     while not isinstance(message := receive(connection), End):
         if isinstance(message, Part):
@@ -76,16 +77,19 @@ def _follow(connection: Connection, rank: Rank) -> None:
             )
             if message.is_last:
                 rank.share_weights()
-        else:
+        else:  # an epoch has ended
             send(connection, (sums.means(), sums.count))
             sums = Means()
     rank.close()
 
 
 def _fail(connection: Connection, error: BaseException) -> NoReturn:
-    is_ours = isinstance(error, errors.ClientError) and type(error).__module__ == errors.__name__
+    # The client creates the error anew from its class and a message, which other classes may not allow.
+    kind: type[errors.ClientError] = errors.TrainerError
+    if isinstance(error, errors.ClientError) and type(error).__module__ == errors.__name__:
+        kind = type(error)
     failure = Failure(
-        kind=type(error) if isinstance(error, errors.ClientError) and is_ours else errors.TrainerError,
+        kind=kind,
         message=errors.explained(error),
         traceback="".join(traceback.format_exception(error)),
         time=time.monotonic(),

@@ -16,7 +16,7 @@ from typing_extensions import override
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import TrainerError, one_line
 
-_STAYING = (Dataset, Split, torch.utils.data.Dataset, torch.utils.data.DataLoader, torch.optim.Optimizer)
+_NOT_COPIED = (Dataset, Split, torch.utils.data.Dataset, torch.utils.data.DataLoader, torch.optim.Optimizer)
 
 
 class Absent:
@@ -43,7 +43,7 @@ def packed(trainer: Any) -> bytes:
     values["context"] = replace(trainer.context, data=data, column_order=None, shared_data=None)
     for name in sorted(values.keys() - {"model"}):
         try:
-            _dumped(trainer, values[name])
+            _dumped(trainer, values[name])  # only to see whether it can be pickled
         except Exception as error:  # noqa: BLE001 - objects refuse pickling with errors of many types
             values[name] = Absent(f"self.{name} cannot be pickled ({one_line(error)})")
     try:
@@ -71,10 +71,12 @@ def _dumped(trainer: Any, value: Any) -> bytes:
 
 
 class _ReplicaPickler(pickle.Pickler):
+    """Writes a tagged tuple for each object that `_ReplicaUnpickler` has to replace, or create on its own device."""
+
     def __init__(self, stream: io.BytesIO, trainer: Any) -> None:
         super().__init__(stream, pickle.HIGHEST_PROTOCOL)
         self._trainer = trainer
-        self._of_module = {id(item) for item in (*trainer.model.parameters(), *trainer.model.buffers())}
+        self._module_tensor_ids = {id(item) for item in (*trainer.model.parameters(), *trainer.model.buffers())}
         self._seen: dict[int, Any] = {}
         """Keeps the tensors alive, so that no two of them have one id."""
 
@@ -86,9 +88,9 @@ class _ReplicaPickler(pickle.Pickler):
             return ("device",)
         if isinstance(obj, Absent):
             return "absent", vars(obj)["_what"]
-        if isinstance(obj, _STAYING):
+        if isinstance(obj, _NOT_COPIED):
             return "absent", f"the {type(obj).__name__} stays in the client's process"
-        if isinstance(obj, torch.Tensor) and (id(obj) in self._of_module or obj.is_cuda):
+        if isinstance(obj, torch.Tensor) and (id(obj) in self._module_tensor_ids or obj.is_cuda):
             return self._tensor(obj)
         return None
 
@@ -98,8 +100,9 @@ class _ReplicaPickler(pickle.Pickler):
         if id(item) in self._seen:
             return "again", id(item)
         self._seen[id(item)] = item
-        values = None if id(item) in self._of_module else item.detach().cpu()
-        form = tuple(item.shape), torch.empty_like(item, device="meta").stride(), item.dtype
+        values = None if id(item) in self._module_tensor_ids else item.detach().cpu()
+        strides = torch.empty_like(item, device="meta").stride()  # the same order of axes, without gaps or overlaps
+        form = tuple(item.shape), strides, item.dtype
         return "tensor", id(item), form, values, item.requires_grad, isinstance(item, torch.nn.Parameter)
 
 
@@ -117,10 +120,13 @@ class _ReplicaUnpickler(pickle.Unpickler):
                 return Absent(what)
             case ("again", key):
                 return self._tensors[key]
-            case ("tensor", key, (shape, strides, dtype), values, learns, is_parameter):
+            case ("tensor", key, (shape, strides, dtype), values, requires_grad, is_parameter):
                 item = torch.empty_strided(shape, strides, dtype=dtype, device=self._device)
-                item = item if values is None else item.copy_(values)
-                self._tensors[key] = torch.nn.Parameter(item, learns) if is_parameter else item
+                if values is not None:
+                    item.copy_(values)
+                self._tensors[key] = torch.nn.Parameter(item, requires_grad) if is_parameter else item
                 return self._tensors[key]
+            case ("trainer",):
+                return self._trainer
             case _:
-                return self._trainer if pid == ("trainer",) else self._device
+                return self._device
