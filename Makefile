@@ -12,7 +12,11 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS)
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-contract test-install test-stores test-adapters test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
+# One real job for each workload and each kind of upload. Fine-tuning itself needs PyTorch, so test-torch has it.
+CELL := tests/contract/test_contract.py::test_a_cell_gives_what_undisturbed_processes_give
+REAL_JOBS := $(patsubst %,'$(CELL)[%]',Study-member-masked-undisturbed Boosting-host-plain-undisturbed Scaffold-host-plain-killed) \
+  tests/integration/workloads/test_images_and_texts.py
+SUITES := test test-integration test-slow test-contract test-install test-stores test-adapters test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
 TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,torch_defaults torch_steps torch_tensors vectorized_comparison \
   vectorized_refusals pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
 REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integration/agent/test_running.py \
@@ -95,9 +99,8 @@ lint: $(VENV)/.dev ## Lint: style, layers, shell scripts
 types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy
 
-test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluster
-	$(PYTEST) -m "not slow" tests/unit tests/integration tests/contract tests/released tests/portable $(ARGS)
-	@$(MAKE) --no-print-directory test-simulator ARGS=
+test: $(VENV)/.dev ## Set everything up and run the unit tests and a few real jobs; needs no cluster
+	$(PYTEST) -m "not slow" $(REAL_JOBS) tests/unit $(ARGS)
 
 test-all: $(VENV)/.dev ## Run every suite that has not passed since its files changed (AGAIN=1: those too); ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
 	@$(BIN)/python -m tests.suites $(if $(AGAIN),--again) $(SUITES)
@@ -108,11 +111,12 @@ test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run 
 test-stores: $(VENV)/.dev $(WEED) ## Run the tests of object stores on SeaweedFS (needs micromamba or conda, or WEED=PATH)
 	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/stores $(ARGS)
 
-test-unit: $(VENV)/.dev ## Run the unit tests (seconds, no network)
+test-unit: $(VENV)/.dev ## Run the unit tests alone
 	$(PYTEST) -m "not slow" tests/unit $(ARGS)
 
-test-integration: $(VENV)/.dev ## Run the integration tests (real processes on loopback)
-	$(PYTEST) -m "not slow" tests/integration $(ARGS)
+test-integration: $(VENV)/.dev ## Run real processes on loopback, the data of releases, and the GPU simulator
+	$(PYTEST) -m "not slow" tests/integration tests/contract tests/released tests/portable $(ARGS)
+	@$(MAKE) --no-print-directory test-simulator ARGS=
 
 test-simulator: $(VENV)/.dev ## Run the GPU kernel tests in Numba's CUDA simulator
 	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu $(ARGS)
@@ -130,7 +134,7 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or pri
 	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
-test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
+test-slow: $(VENV)/.dev ## Run the tests that test and test-integration leave out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
 
 test-refusals: $(VENV)/.dev ## Run the part of test-slow that is about what a site refuses

@@ -1,5 +1,6 @@
 """Shared test configuration. No test depends on the speed of the machine."""
 
+import gc
 import logging
 import os
 from collections.abc import Iterator
@@ -45,6 +46,17 @@ def pytest_configure(config: pytest.Config) -> None:
         from tests.faults.report import Collector  # noqa: PLC0415 - needs the programs, which few tests do
 
         config.pluginmanager.register(Collector(path), "faults-report")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep modules and collected tests from the garbage collector, which a client runs before each new trainer."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -33,7 +33,7 @@ jobs:
       - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
         with:
           python-version: ${{ matrix.python }}
-      - run: make test
+      - run: make test test-integration
       - run: make lint
       - run: make types
       - run: make verify

@@ -12,12 +12,12 @@ from tests.support.shared_results import once_per_run
 QUICK = {
     "Newton": {"member-masked-undisturbed"},
     "Study": {"member-masked-undisturbed"},
-    "Boosting": {"member-masked-killed"},
+    "Boosting": {"member-masked-killed", "host-plain-undisturbed"},
     "Scaffold": {"host-plain-killed"},
     "trainer with state": {"process-masked-killed", "member-plain-killed"},
     "own algorithm": {"host-masked-killed"},
 }
-"""The cells of `make test`."""
+"""The cells of `make test-integration`."""
 CASES = [
     pytest.param(name, cell, id=f"{name}-{cell}", marks=() if str(cell) in QUICK.get(name, ()) else pytest.mark.slow)
     for name in SUBJECTS

@@ -1,6 +1,5 @@
 """A client with a process of its own keeps its trainer, and its state outlasts both."""
 
-import gc
 import os
 import random
 import stat
@@ -22,14 +21,6 @@ from fedjob_protocol.config import Role
 from tests.support.hosted import a_host_config, assert_same_on_hosts, initial_model, state_files, trained
 
 MEMBER = {"server_urls": ("http://127.0.0.1:1",)}
-
-
-@pytest.fixture(autouse=True, scope="module")
-def _quick_collections():
-    """Spare the collection before each new trainer the objects of all other tests."""
-    gc.freeze()
-    yield
-    gc.unfreeze()
 
 
 class Plain:

@@ -104,12 +104,20 @@ MISTAKES = {
 
 @MASKS
 @pytest.mark.parametrize("limits", [OWN_CLIENT, Disclosure()], ids=["own", "members"])
+@pytest.mark.parametrize(("formula", "subset"), list(dict.fromkeys(case[:2] for case in MISTAKES.values())))
+def test_sites_without_the_mistakes_get_no_warning(tmp_path, is_masked, limits, formula, subset):
+    study = Study(formula=formula, subset=subset)
+    tables = [clinic(seed) for seed in range(3)]
+    assert compared(tmp_path, tables, study, is_masked=is_masked, limits=limits).warnings == []
+
+
+@MASKS
+@pytest.mark.parametrize("limits", [OWN_CLIENT, Disclosure()], ids=["own", "members"])
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_a_mistake_at_one_site_is_found(tmp_path, is_masked, limits, mistake):
     formula, subset, change, expected = MISTAKES[mistake]
     study = Study(formula=formula, subset=subset)
     tables = [clinic(seed) for seed in range(3)]
-    assert compared(tmp_path, tables, study, is_masked=is_masked, limits=limits).warnings == []
     tables[2] |= change(tables[2])
     warnings = compared(tmp_path, tables, study, is_masked=is_masked, limits=limits).warnings
     assert len(warnings) == len(expected), warnings
