@@ -1,6 +1,7 @@
 """The tests of this folder run on a GPU, or with NUMBA_ENABLE_CUDASIM=1 in Numba's simulator, at small sizes.
 
-Numba reads that variable on import, so they run in a separate pytest process: `make test-gpu`, and part of `make test`.
+Numba reads that variable on import, so they run in a separate pytest process: `make test-gpu`,
+and part of `make test-integration`.
 Without either, one test remains, which skips, or fails if FEDJOB_REQUIRE_GPU is set.
 """
 
