@@ -19,6 +19,7 @@ from fedjob_protocol._runtime.gpu_driver import LIBRARY as LIBRARY  # noqa: PLC0
 from fedjob_protocol._runtime.gpu_driver import visible_gpus
 from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE, gpus_of_slot
 
+_SUCCESS: Final = 0
 OUT_OF_MEMORY: Final = 2
 NO_DEVICE: Final = 100
 UNKNOWN: Final = 999
@@ -39,7 +40,7 @@ UNAVAILABLE: Final = MappingProxyType(
     }
 )
 """``CUresult`` values of the driver API after which no GPU can be used."""
-_NAMED: Final = MappingProxyType(
+_CODE_BY_NAME: Final = MappingProxyType(
     {
         "CUDA_ERROR_OUT_OF_MEMORY": OUT_OF_MEMORY,
         "CUDA_ERROR_NO_DEVICE": NO_DEVICE,
@@ -49,26 +50,28 @@ _NAMED: Final = MappingProxyType(
     }
 )
 """For exceptions of ``cuda.core``, which have the name of a result in their message, and no code."""
-_CODES: Final = MappingProxyType(
+_CODE_ATTRIBUTES: Final = MappingProxyType(
     {"CudaAPIError": "code", "CudaRuntimeAPIError": "code", "AcceleratorError": "error_code"}
 )
 """Attributes of Numba's and PyTorch's exceptions with a result. Codes of other exceptions mean something else."""
-_MESSAGES: Final = re.compile(
+_GPU_FAILURE: Final = re.compile(
     r"CUDA_ERROR_[A-Z_]+|(CUDA|CUDA driver|HIP) error: "
     r"|(CU(BLAS|DNN|SOLVER|SPARSE)_STATUS|CUFFT)_(ALLOC_FAILED|EXEC|INTERNAL_ERROR|MAPPING_ERROR|NOT_INITIALIZED)"
 )
-"""The other results of these libraries are mistakes in a call, which a new process would repeat."""
+"""Matches the messages of a failed GPU. Other results of cuBLAS and its kin are mistakes in a call, which a restart
+would not cure, so they are left as they are."""
 
 
 def code_of(error: BaseException) -> int | None:
     """Return the driver's result code in an exception of Numba, ``cuda.core`` or PyTorch, if there is one."""
-    code = getattr(error, _CODES.get(type(error).__name__, ""), None)
+    attribute = _CODE_ATTRIBUTES.get(type(error).__name__)
+    code = getattr(error, attribute, None) if attribute else None
     if code is not None:
         return int(code)
     if type(error).__name__ == "OutOfMemoryError":  # of PyTorch; it has no code
         return OUT_OF_MEMORY
-    name = _MESSAGES.search(str(error))
-    return None if name is None else _NAMED.get(name.group(), UNKNOWN)
+    failure = _GPU_FAILURE.search(str(error))
+    return None if failure is None else _CODE_BY_NAME.get(failure.group(), UNKNOWN)
 
 
 @contextmanager
@@ -111,7 +114,7 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
     """
     try:
         library = load(LIBRARY)
-        start = library.cuInit
+        initialize = library.cuInit
         version_of = library.cuDriverGetVersion
         count_of = library.cuDeviceGetCount
     except (OSError, AttributeError) as error:
@@ -121,13 +124,15 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
         ) from error
     version = ctypes.c_int(0)
     count = ctypes.c_int(0)
-    if version_of(ctypes.byref(version)) == 0 and version.value < MIN_VERSION:  # works before cuInit
+    if version_of(ctypes.byref(version)) == _SUCCESS and version.value < MIN_VERSION:  # works before cuInit
         raise GpuUnavailableError(
             f"NVIDIA's driver supports CUDA {_dotted(version.value)}, these kernels need {_dotted(MIN_VERSION)}: "
             f"update it to version {MIN_DRIVER} or later"
         )
-    code = start(0) or count_of(ctypes.byref(count))
-    if code:
+    code = initialize(0)
+    if code == _SUCCESS:
+        code = count_of(ctypes.byref(count))
+    if code != _SUCCESS:
         meaning = UNAVAILABLE.get(code, "the driver cannot be started")
         raise GpuUnavailableError(f"{meaning} (CUDA error {code})")
     if count.value < 1:
@@ -139,10 +144,12 @@ def check_driver_for(library: str, release: str) -> None:
     """Raise `GpuUnavailableError` if the driver is too old for a library built for a CUDA release such as ``13.2``."""
     major = int(release.partition(".")[0])
     version = ctypes.c_int(0)
-    if ctypes.CDLL(LIBRARY).cuDriverGetVersion(ctypes.byref(version)) == 0 and version.value // 1000 < major:
+    code = ctypes.CDLL(LIBRARY).cuDriverGetVersion(ctypes.byref(version))
+    driver_major = version.value // 1000
+    if code == _SUCCESS and driver_major < major:
         raise GpuUnavailableError(
             f"NVIDIA's driver supports CUDA {_dotted(version.value)}, but {library} is installed for CUDA {major}: "
-            f"update the driver, or install the build for CUDA {version.value // 1000}"
+            f"update the driver, or install the build for CUDA {driver_major}"
         )
 
 
@@ -161,7 +168,7 @@ def cuda_available() -> bool:
 
 
 def requested_gpus() -> int:
-    """Return the ``gpus`` of this process, at least 1."""
+    """Return the number of GPUs that the job requests for this process, at least 1."""
     return _number(GPUS_VARIABLE) or 1
 
 
@@ -175,17 +182,23 @@ def own_ordinal() -> int:
     slot = gpu_slot()
     if not slot:
         return 0
-    return next(iter(gpus_of_slot([name for name, _ in visible_gpus()], slot, 1)), 0)
+    names = [name for name, _ in visible_gpus()]
+    ordinals = gpus_of_slot(names, slot, 1)
+    return ordinals[0] if ordinals else 0
 
 
 def _number(variable: str) -> int | None:
     text = os.environ.get(variable, "")
-    if text and not (text.isascii() and text.isdigit() and len(text) < 10):
+    if not text:
+        return None
+    is_number = text.isascii() and text.isdigit() and len(text) < 10
+    if not is_number:
         raise SettingsError(f"{variable} is {text[:20]!r}; set it to a whole number, or unset it")
-    return int(text) if text else None
+    return int(text)
 
 
 def _dotted(version: int) -> str:
+    """Write a CUDA version such as 12080 as ``12.8``."""
     return f"{version // 1000}.{version % 1000 // 10}"
 
 

@@ -11,13 +11,15 @@ from copy import copy
 from typing import Final, TypeAlias
 
 Numbers: TypeAlias = dict[str, int] | None
+"""Keras's counter for each kind of layer; ``None`` without Keras, or before its first layer."""
 
 KERAS_GLOBALS: Final = "keras.src.backend.common.global_state"
-"""The public ``clear_session`` would also drop settings that the import has made, such as mixed precision."""
+"""The private module with the counters. The public ``clear_session`` resets them too, but would also drop settings
+that the trainer's import has made, such as mixed precision."""
 _COUNTERS: Final = "object_name_uids"
 
 _after_import: Numbers = None
-"""A process has one trainer's code at a time."""
+"""The counters as the trainer's import has left them. One value is enough: a process has one trainer's code."""
 
 
 def layer_numbers() -> Numbers:
@@ -34,8 +36,8 @@ def start_numbering(after_import: Numbers) -> None:
 
 
 def restart_numbering() -> None:
-    """Begin a call of the trainer."""
-    _set(_after_import)
+    """Reset the counters to their values after the import, at the start of a call of the trainer."""
+    _set_counters(_after_import)
 
 
 @contextmanager
@@ -46,9 +48,9 @@ def numbered_anew() -> Iterator[None]:
     try:
         yield
     finally:
-        _set(before)
+        _set_counters(before)
 
 
-def _set(numbers: Numbers) -> None:
+def _set_counters(numbers: Numbers) -> None:
     if keras := sys.modules.get(KERAS_GLOBALS):
         keras.set_global_attribute(_COUNTERS, copy(numbers))

@@ -1,4 +1,8 @@
-"""The options of a site's commands. Every start of the client imports this module."""
+"""The command-line options with which a site joins a federation, and finds its state directory afterwards.
+
+The *enrolment* is the record that ``join`` stores there: the hub, the site's name and the `AgentOptions`. Every start
+of the client imports this module, so it imports little. The docstrings of the fields are the texts of ``--help``.
+"""
 
 import os
 from dataclasses import dataclass
@@ -41,7 +45,7 @@ class FolderOptions:
     def open(self) -> "AgentFolder":
         """Return the folder; raise `SettingsError` unless its site has joined a federation."""
         folder = self.find()
-        folder.enrolment()
+        folder.enrolment()  # raises if there is none
         return folder
 
 
@@ -88,7 +92,7 @@ class AgentOptions(CommandSettings):
 
 
 def named_path(text: str) -> tuple[str, str]:
-    """Parse a value of ``--data``."""
+    """Parse a value of ``--data`` into the data set's name, and its URL or absolute path."""
     name, _, path = text.partition("=")
     if not name or not path:
         raise SettingsError(f"--data {text}: expected NAME=PATH")

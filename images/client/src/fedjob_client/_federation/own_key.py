@@ -1,6 +1,8 @@
-"""The site's private key, and its successor during a change.
+"""Store the private key with which a site proves its identity to its federation, and replace it safely.
 
-The successor is on the disk before the hub hears of it, and takes over once the hub shows that it has it.
+A key file holds a *secret* of 32 bytes in hexadecimal. The *successor* is the new key during a change. It is written to
+disk before it is sent to the hub, and replaces the current key once the hub shows that it has it. So after a crash at
+any point, the site still has the key that the hub knows.
 """
 
 import logging
@@ -22,7 +24,7 @@ class OwnKey:
     def __init__(self, folder: AgentFolder) -> None:
         self._folder = folder
         self.file = folder.state_dir / "party.key"
-        self._next = folder.path / "next.key"
+        self._successor_file = folder.path / "next.key"
 
     def secret(self) -> str | None:
         """Return the current secret; ``None`` if it is missing or damaged."""
@@ -30,28 +32,35 @@ class OwnKey:
 
     def candidates(self) -> dict[str, IdentityKey]:
         """Return the current key and then its successor, if any, by their public halves."""
-        following = _read(self._next)  # first, so that a change in between loses neither key
+        successor = _read(self._successor_file)  # first, since another process may move it to the current key's file
         current = self.secret()
         if current is None:
             remedy = f"restore it, or ask for a new invitation and run `{self._folder.command('join INVITATION')}`"
             raise SettingsError(f"the site's key {self.file} is missing or damaged; {remedy}")
-        return {key.public: key for key in map(identity_of, filter(None, (current, following)))}
+        keys = [identity_of(secret) for secret in (current, successor) if secret]
+        return {key.public: key for key in keys}
 
     def successor(self) -> IdentityKey:
         """Return the next key. That of an interrupted change is kept, since its request may still arrive."""
-        if (secret := _read(self._next)) is None:
+        if (secret := _read(self._successor_file)) is None:
             secret = new_secret()
-            write_durably(self._next, [secret.encode()])
+            write_durably(self._successor_file, [secret.encode()])
         return identity_of(secret)
 
     def settle(self, public: str) -> None:
-        """Finish a change if the hub has the successor."""
-        if (secret := _read(self._next)) and identity_of(secret).public == public:
+        """Finish a change of keys, if ``public``, the key that the hub has for this site, is the successor's."""
+        secret = _read(self._successor_file)
+        if secret and identity_of(secret).public == public:
             self.replace(secret, self._folder.enrolment().adopted_key)
 
     def replace(self, secret: str, adopted: str | None) -> None:
-        """Make a secret the site's key. Keep the old key only if it was ``adopted`` from before the federation."""
-        if (old := self.secret()) and old != secret and identity_of(old).public == adopted:
+        """Make a secret the site's key.
+
+        ``adopted`` is the public key that the site had before it joined. If that one is replaced, a copy is kept,
+        because partners outside the federation may know it.
+        """
+        old = self.secret()
+        if old and old != secret and identity_of(old).public == adopted:
             kept = self.file.with_suffix(".key.old")
             write_durably(kept, [old.encode()])
             _log.warning(
@@ -62,7 +71,7 @@ class OwnKey:
             )
         if old != secret:
             write_durably(self.file, [secret.encode()])
-        self._next.unlink(missing_ok=True)
+        self._successor_file.unlink(missing_ok=True)
 
 
 def new_secret() -> str:

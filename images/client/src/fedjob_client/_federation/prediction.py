@@ -19,13 +19,17 @@ _EXPORTED_FILE: Final = "the file of `fedjob-client export`"
 
 
 def predictions(folder: AgentFolder, job: str, file: Path, *, is_alone: bool = False) -> Predictions:
-    """Return a table of predictions with its header, and notes on the file; raise `ClientError`."""
+    """Return a table of predictions with its header, and notes on the file; raise `ClientError`.
+
+    With ``is_alone``, use the model that the site has trained on its own data alone, for comparison.
+    """
     received = received_by_agent(folder, job)
-    is_shared = not is_alone and not received.config.model.exclude
+    has_personal_layers = bool(received.config.model.exclude)
+    uses_global_model = not is_alone and not has_personal_layers
     if received.config.trainer:
-        origin = received.model_file if is_shared else f"the file of `{folder.command('export')}`"
+        origin = received.model_file if uses_global_model else f"the file of `{folder.command('export')}`"
         raise SettingsError(f"the job has its own trainer; load {origin} in your own program")
-    if is_shared:
+    if uses_global_model:
         return _predictions(received, received.model_file, folder.policy(), file)
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         model_file = Path(scratch, "model.safetensors")
@@ -44,4 +48,5 @@ def _predictions(received: Received, model_file: Path, policy: SitePolicy, file:
         class_names=received.class_names,
         origin=str(model_file) if model_file == received.model_file else _EXPORTED_FILE,
     )
-    return predict_of(config).predictions(model, file, offered.model_extra or {})
+    data_parameters = offered.model_extra or {}  # the entry's further keys say how to read its files
+    return predict_of(config).predictions(model, file, data_parameters)

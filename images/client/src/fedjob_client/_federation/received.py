@@ -2,7 +2,8 @@
 
 A site of a federation has an *agent*, which stores each job's results in its folder. A *member* without an agent keeps
 the final model in its state directory. The site's *own* model is the received one with the layers that stayed at the
-site, or the one that it has trained alone.
+site (``model.exclude``), or the one that it has trained alone. An *analysis* is all that a job may ask of the sites,
+which approve its digest. A job may have several *runs*, each with its own results.
 """
 
 from collections.abc import Iterator
@@ -38,7 +39,7 @@ class Received:
 
     @property
     def class_names(self) -> dict[str, Any]:
-        """The classes that the job's manifest lists, by their keys."""
+        """The classes as the job's manifest spells them, by the normalised form in which values are compared."""
         listed = self.config.data.parameters.get("classes") or ()
         return {value_key(name): name for name in listed}
 
@@ -85,9 +86,9 @@ def received_by_agent(folder: AgentFolder, job: str) -> Received:
     """Return the job of a federation with a name, or with an id that begins so; raise `SettingsError`."""
     store = JobStore(folder)
     record = store.find(job)
-    run, digest = _latest_run(store, record)
+    run, analysis_digest = _latest_run(store, record)
     file = folder.results_folder(record.notice, run) / JobFile.MODEL.value
-    analysis = store.analysis(record.notice.uid, digest) if digest else None
+    analysis = store.analysis(record.notice.uid, analysis_digest) if analysis_digest else None
     if analysis is None or folder.site not in analysis.sites or not file.is_file():
         remedy = f"give the id of a job for which `{folder.command('jobs')}` lists results"
         raise SettingsError(f"this site has no model of job {record.notice.name}; {remedy}")
@@ -100,11 +101,13 @@ def received_by_agent(folder: AgentFolder, job: str) -> Received:
 
 
 def _latest_run(store: JobStore, record: JobRecord) -> tuple[int, str | None]:
-    """Return the number of a job's latest run with results, and its analysis if the site has approved that."""
+    """Return the number of a job's latest run with results, and the digest of its analysis if that was approved."""
     has_model = (store.results_folder(record) / JobFile.MODEL.value).is_file()
     if record.earlier_runs and not has_model:
-        return record.run - 1, record.earlier_runs[-1]
-    return record.run, record.notice.analysis if record.approval else None
+        previous_digest = record.earlier_runs[-1]
+        return record.run - 1, previous_digest
+    approved_digest = record.notice.analysis if record.approval else None
+    return record.run, approved_digest
 
 
 def received_by_member(state_dir: Path, job: str) -> Received:
@@ -113,7 +116,8 @@ def received_by_member(state_dir: Path, job: str) -> Received:
     for file in sorted(state_dir.glob(f"*/client-*/{FINAL_CONFIG}")):
         config = read_record(file, ClientConfig)
         if config is not None:
-            ended.append(Received(config=config, model_file=file.with_name(FINAL_MODEL), state=file.parents[1]))
+            job_folder = file.parent.parent
+            ended.append(Received(config=config, model_file=file.with_name(FINAL_MODEL), state=job_folder))
     by_id = [received for received in ended if received.config.job_uid == job]
     by_name = [received for received in ended if received.config.job_name == job]
     by_prefix = [received for received in ended if job and received.config.job_uid.startswith(job)]

@@ -1,7 +1,8 @@
 """Fetch the model and the report of a complete job from the hub, and store them for the site's people.
 
 The agent downloads each file in pieces, so it can resume, and verifies its digest. A *receipt* lists the stored files,
-so one that a person has moved away is not fetched again. No result is ever overwritten.
+so one that a person has moved away is not fetched again. No result is ever overwritten. A *notice* is the hub's
+description of a job, with its state and its files; ``target`` is the site's folder for that job's results.
 """
 
 import asyncio
@@ -31,13 +32,14 @@ PAGE_HEAD: Final = (
     b"content=\"default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'\">\n"
 )
 """The page comes from another organisation. After this line it can neither run scripts nor load anything."""
-_PRAGMA: Final = re.compile(rb'http-equiv(?!="Content-Security-Policy")', re.IGNORECASE)
-"""No such policy stops a refresh, which would open another page."""
+_OTHER_HTTP_EQUIV: Final = re.compile(rb'http-equiv(?!="Content-Security-Policy")', re.IGNORECASE)
+"""These attributes are disabled in the page, since no security policy stops a ``refresh`` from opening another page."""
 
 
 def has_results(notice: JobNotice, target: Path) -> bool:
     """Return whether the model of a complete job, and all other results that the hub lists, have been stored."""
-    has_model = JobFile.MODEL in _receipt(target)  # the hub lists its files only for a week
+    # The hub lists its files only for a week. After that nothing seems to be lacking, so ask the receipt too.
+    has_model = JobFile.MODEL in _receipt(target)
     return notice.state is JobState.COMPLETE and has_model and not _lacking(notice, target)
 
 
@@ -54,10 +56,10 @@ async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_byt
         OSError: It cannot be stored.
     """
     for name, file in _lacking(notice, target).items():
-        most = max_model_bytes if name is JobFile.MODEL else MAX_REPORT_BYTES
-        if file.size > most:
+        max_bytes = max_model_bytes if name is JobFile.MODEL else MAX_REPORT_BYTES
+        if file.size > max_bytes:
             remedy = "raise limits.maxModelBytes" if name is JobFile.MODEL else "ask the coordinator for it"
-            raise RefusedError(f"{name} has {file.size} bytes, more than {most}; {remedy}")
+            raise RefusedError(f"{name} has {file.size} bytes, more than {max_bytes}; {remedy}")
         await asyncio.to_thread(target.mkdir, parents=True, exist_ok=True)
         part = target / f".{name}.part"
         with part.open("ab") as stream:
@@ -67,11 +69,12 @@ async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_byt
                 if len(piece) != end - start:
                     raise RefusedError(f"the hub has sent {len(piece)} bytes of {name} in place of {end - start}")
                 await asyncio.to_thread(stream.write, piece)
-        await asyncio.to_thread(_keep, part, name, file.digest)
+        await asyncio.to_thread(_finish_download, part, name, file.digest)
     return has_results(notice, target)
 
 
 def _lacking(notice: JobNotice, target: Path) -> dict[JobFile, FileInfo]:
+    """Return the results of a complete job that the hub lists, and the receipt does not."""
     listed = {file.name: file for file in notice.files if notice.state is JobState.COMPLETE}
     stored = _receipt(target)
     return {name: listed[name] for name in RESULTS if name in listed and name not in stored}
@@ -84,8 +87,8 @@ def _receipt(target: Path) -> dict[str, str]:
         return {}
 
 
-def _keep(part: Path, name: JobFile, digest: str) -> None:
-    """Give a whole download its name."""
+def _finish_download(part: Path, name: JobFile, digest: str) -> None:
+    """Verify a whole download, give it its final name, and add it to the receipt."""
     with part.open("r+b") as stream:
         actual = f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
         sync_descriptor(stream.fileno())
@@ -93,11 +96,12 @@ def _keep(part: Path, name: JobFile, digest: str) -> None:
         part.unlink()
         raise RefusedError(f"{name} has the digest {actual}, but the hub lists {digest}; it is fetched again")
     if name is JobFile.REPORT:
-        write_durably(part, [PAGE_HEAD, _PRAGMA.sub(b"data-equiv", part.read_bytes())])
+        write_durably(part, [PAGE_HEAD, _OTHER_HTTP_EQUIV.sub(b"data-equiv", part.read_bytes())])
     file = part.with_name(name.value)
     if file.exists() and not filecmp.cmp(part, file, shallow=False):  # an equal one lacks only its receipt
         part.unlink()
         raise RefusedError(f"{file} differs from the hub's, and is never overwritten; move it away to get that one")
     rename_over(part, file)
     sync_folder(file.parent)
-    write_durably(part.with_name(RECEIPT), [json.dumps(_receipt(part.parent) | {name: digest}).encode()])
+    receipt = _receipt(part.parent) | {name: digest}
+    write_durably(part.with_name(RECEIPT), [json.dumps(receipt).encode()])

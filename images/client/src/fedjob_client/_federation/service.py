@@ -1,4 +1,7 @@
-"""Write the systemd unit that keeps a site's agent running, for ``fedjob-client service``."""
+"""Write the systemd unit that keeps a site's agent running, for ``fedjob-client service``.
+
+The *agent* connects a site to its federation, and starts a process, a *member*, for each job that the site approves.
+"""
 
 import re
 from collections.abc import Mapping
@@ -47,7 +50,7 @@ def systemd_unit(
     if re.search(r"""["'\\]""", python):
         raise SettingsError(f"systemd refuses the program {python}; install fedjob at a path without quotes")
     variables = [_variable_line(name, environment[name]) for name in KEPT_VARIABLES if environment.get(name)]
-    # Variables are expanded only in arguments, and patterns only in EnvironmentFile, which takes no quotes.
+    # systemd expands $NAME in a command's arguments, but not in the path of its program.
     folder = _quoted(str(state_dir)).replace("$", "$$")
     return _UNIT.format(
         name=f"fedjob-{federation}-{site}",
@@ -56,12 +59,18 @@ def systemd_unit(
         user=_literal(user),
         command=f"{_quoted(python)} -P -m fedjob_client join --state-dir {folder}",
         variables="".join(variables),
-        secrets=re.sub(r"[][*?\\]", r"\\\g<0>", _literal(str(state_dir / ENVIRONMENT_FILE))),
+        secrets=_escape_glob(_literal(str(state_dir / ENVIRONMENT_FILE))),
         dismissed=EXIT_DISMISSED,
     )
 
 
+def _escape_glob(path: str) -> str:
+    """Escape a path for ``EnvironmentFile``, which expands wildcards and takes no quotes."""
+    return re.sub(r"[][*?\\]", r"\\\g<0>", path)
+
+
 def _literal(text: str) -> str:
+    """Escape ``%``, with which systemd's specifiers begin."""
     if not text.isprintable():
         raise SettingsError(f"{quote(text)} has a character that a unit cannot hold; change it")
     return text.replace("%", "%%")

@@ -1,4 +1,4 @@
-"""Talk to the person at the site. Texts from others cannot control the terminal."""
+"""Print for the person at a site, and ask for consent. Control characters from other sites never reach the terminal."""
 
 import sys
 from contextlib import suppress
@@ -14,7 +14,7 @@ def say(*lines: str) -> None:
 
 
 def require_consent(question: str, option: str, *, is_given: bool) -> None:
-    """Ask unless the option has answered; raise `SettingsError` without a yes."""
+    """Ask a question, unless the ``option`` that answers it ``is_given``; raise `SettingsError` without a yes."""
     if is_given:
         return
     if sys.stdin is None or not sys.stdin.isatty():

@@ -1,7 +1,8 @@
 """Send a site's HTTP requests to its federation's hub, and explain their failures to the site's people.
 
 The hub is not trusted, so each answer has limits on its time and size, and redirects are not followed. A *route* is the
-hub's address with the certificate authorities and the proxy for it.
+hub's address with the certificate authorities and the proxy for it. It follows from the *enrolment*, the record that
+the site has stored when it joined.
 """
 
 import os
@@ -32,9 +33,9 @@ MAX_PROBLEM_BYTES: Final = 64 << 10
 CONNECT_SECONDS: Final = 10.0
 SILENCE_SECONDS: Final = 45.0
 TRY_SECONDS: Final = 600.0
-"""Long enough for a piece of a model on a slow line."""
+"""The limit of a whole request: long enough for a piece of a model on a slow line."""
 
-_OTHER_HOST: Final = (62, 64)
+_HOST_MISMATCH_CODES: Final = (62, 64)
 """OpenSSL's ``X509_V_ERR_HOSTNAME_MISMATCH`` and ``X509_V_ERR_IP_ADDRESS_MISMATCH``."""
 
 Reply = TypeVar("Reply", bound=BaseModel)
@@ -59,16 +60,17 @@ class Route:
 
 
 def route_of(enrolment: Enrolment) -> Route:
-    """Return the way to a site's hub; raise `SettingsError` if a member would refuse it."""
+    """Return the way to a site's hub; raise `SettingsError` if the clients of its jobs would refuse that address."""
     url = enrolment.hub.url.rstrip("/")
-    file = enrolment.server_ca
+    ca_file = enrolment.server_ca
     if not url.isprintable() or set(url) & set(" ,?#@"):
         raise SettingsError(f"the hub's address {quote(url)} is not valid; tell the coordinator")
-    Settings(server_urls=(url,), server_ca=str(file) if file else None, insecure=enrolment.insecure).check()
-    # With both, the site can be behind a proxy that inspects TLS.
-    known = (enrolment.hub.authority, file.read_text("ascii", "ignore") if file else None)
+    Settings(server_urls=(url,), server_ca=str(ca_file) if ca_file else None, insecure=enrolment.insecure).check()
+    # The site's own authority is trusted beside the hub's, so the site can be behind a proxy that inspects TLS.
+    site_authority = ca_file.read_text("ascii", errors="ignore") if ca_file else None
+    authorities = "\n".join(pem for pem in (enrolment.hub.authority, site_authority) if pem)
     proxy = proxies_for([url], os.environ).get(url)
-    return Route(url=url, authorities="\n".join(filter(None, known)) or None, proxy=proxy)
+    return Route(url=url, authorities=authorities or None, proxy=proxy)
 
 
 def open_session() -> aiohttp.ClientSession:
@@ -87,13 +89,19 @@ async def request(
     headers: Mapping[str, str] | None = None,
     most: int = MAX_ANSWER_BYTES,
 ) -> bytes:
-    """Send a request, and return an answer of at ``most`` so many bytes; raise `HubError`."""
+    """Send a request, and return the answer's body; raise `HubError`, also if that has more than ``most`` bytes."""
+    body = None
+    all_headers: dict[str, str] = {}
+    if message is not None:
+        body = message.model_dump_json(by_alias=True, exclude_none=True).encode()
+        all_headers["Content-Type"] = "application/json"
+    all_headers.update(headers or {})
     try:
         async with session.request(
             method,
             route.url + path,
-            data=None if message is None else message.model_dump_json(by_alias=True, exclude_none=True).encode(),
-            headers={**({} if message is None else {"Content-Type": "application/json"}), **(headers or {})},
+            data=body,
+            headers=all_headers,
             timeout=aiohttp.ClientTimeout(total=TRY_SECONDS, sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS),
             allow_redirects=False,
             ssl=_context(route.authorities) if route.url.startswith("https://") else True,
@@ -125,12 +133,12 @@ def _context(authorities: str | None) -> ssl.SSLContext:
         raise HubError("the hub's authority is damaged; ask the coordinator to send the invitation again") from None
 
 
-async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
+async def _read(response: aiohttp.ClientResponse, max_bytes: int) -> bytes:
     body = bytearray()
     async for chunk in response.content.iter_any():
         body += chunk
-        if len(body) > most:
-            raise HubError(f"the answer from {response.url} (status {response.status}) has more than {most} bytes")
+        if len(body) > max_bytes:
+            raise HubError(f"the answer from {response.url} (status {response.status}) has more than {max_bytes} bytes")
     return bytes(body)
 
 
@@ -143,6 +151,7 @@ def _refusal(route: Route, status: int, body: bytes) -> HubError:
 
 
 def _cause(error: Exception, route: Route) -> str:
+    """Say why a connection has failed, and what the site can do."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         cause = getattr(error.certificate_error, "verify_message", error.certificate_error)
         remedy = _certificate_remedy(error.certificate_error)
@@ -160,6 +169,6 @@ def _cause(error: Exception, route: Route) -> str:
 def _certificate_remedy(error: Exception) -> str:
     if remedy := remedy_for_dates(error, utc_now()):
         return remedy
-    if getattr(error, "verify_code", None) in _OTHER_HOST:
+    if getattr(error, "verify_code", None) in _HOST_MISMATCH_CODES:
         return "ask the coordinator for a certificate that names the hub's address"
     return "if your proxy or another authority signs it, name that authority's file with `join --server-ca`"

@@ -49,9 +49,9 @@ class KeyRecord(Answer):
     def trust(self) -> KeyTrust:
         """The lists that jobs may use."""
         return KeyTrust(
-            None if self.alarm else self.newest,
-            {entry.keys.digest: entry.keys for entry in self.accepted},
-            frozenset(entry.keys.digest for entry in self.accepted if entry.lacks_secure_sums),
+            newest=None if self.alarm else self.newest,
+            accepted={entry.keys.digest: entry.keys for entry in self.accepted},
+            without_secure_sums=frozenset(entry.keys.digest for entry in self.accepted if entry.lacks_secure_sums),
         )
 
     @property
@@ -65,26 +65,31 @@ class KeyRecord(Answer):
         if alarm := self._objection(keys, hub, site, own):
             return self.model_copy(update={"alarm": alarm})
         record = self.model_copy(update={"newest": keys, "alarm": None})
-        # Only the last list counts: an earlier one may have a key that was stolen since.
-        if self.accepted and not record.is_confirmed and keys.follows(self.accepted[-1].keys):
-            return record.accepting(keys, lacks_secure_sums=self.accepted[-1].lacks_secure_sums)
+        if not self.accepted or record.is_confirmed:
+            return record
+        last = self.accepted[-1]  # only this one counts: an earlier list may have a key that was stolen since
+        are_changes_signed = keys.follows(last.keys)
+        if are_changes_signed:
+            return record.accepting(keys, lacks_secure_sums=last.lacks_secure_sums)
         return record
 
     def accepting(self, keys: KeyList, *, lacks_secure_sums: bool) -> Self:
         """Return the record with a further accepted list."""
+        # A site's `successions` are the signed changes that led to its key. An accepted list is stored without them.
         sites = tuple(site.model_copy(update={"successions": ()}) for site in keys.sites)
         new = AcceptedList(keys=keys.model_copy(update={"sites": sites}), lacks_secure_sums=lacks_secure_sums)
         others = (entry for entry in self.accepted if entry.keys.digest != keys.digest)
         return self.model_copy(update={"accepted": (*others, new)[-KEPT_LISTS:], "previous": new.keys})
 
-    def _objection(self, keys: KeyList, hub: str, site: str, own: Collection[str]) -> str | None:
+    def _objection(self, keys: KeyList, hub: str, site: str, own_keys: Collection[str]) -> str | None:
+        """Return why an honest hub cannot have sent a list; ``None`` if it can."""
         if keys.hub != hub:
             return "the hub has sent the list of keys of another federation"
         if self.newest and keys.number < self.newest.number:
             return f"the hub has sent list {keys.number} of the keys, which is older than list {self.newest.number}"
         if site not in keys.parties:
             return f"the hub's list of keys lacks this site, {site}"
-        if keys.parties[site] not in own:
+        if keys.parties[site] not in own_keys:
             return f"the hub's list has a key for {site} that is not this site's, so somebody else may act in its name"
         if self.newest and keys.number == self.newest.number and keys.digest != self.newest.digest:
             return f"the hub has sent two different lists of keys with the number {keys.number}"
@@ -98,9 +103,9 @@ def differences(old: KeyList, new: KeyList) -> list[str]:
     lines = [f"{name} has joined" for name in after if name not in before]
     lines += [f"{name} has left or was removed" for name in before if name not in after]
     for site in new.sites:
-        if before.get(site.name, site.key) != site.key:
+        if site.name in before and before[site.name] != site.key:
             is_signed = site.descends_from(before[site.name], new.hub)
             lines.append(f"{site.name} has a new key, which its old key has {'signed' if is_signed else 'not signed'}")
-    if not lines and [*before] != [*after]:
+    if not lines and list(before) != list(after):
         lines.append("the sites have another order")
     return lines

@@ -32,7 +32,7 @@ class ReceivedModel:
     serving: ClientConfig
     """The configuration with which `load_job` loads it."""
     class_names: Mapping[str, Any]
-    """The classes as the job's manifest spells them, by their keys."""
+    """The classes as the job's manifest spells them, by the normalised form in which values are compared."""
     origin: str
     """The words that tell the user where its file is."""
 
@@ -61,8 +61,9 @@ class WorkloadPredict:
         trainer = loaded.table
         if trainer is None or loaded.model is None or loaded.model.preparation is None:
             raise SettingsError(f"the model was not trained on tables; load {model.origin} in your own program")
-        trainer.prepare(loaded.model.preparation)
-        rows = read_rows(None, {path.name: content}, parameters, loaded.model.preparation)
+        preparation = loaded.model.preparation  # how the job has turned the columns into the model's inputs
+        trainer.prepare(preparation)
+        rows = read_rows(None, {path.name: content}, parameters, preparation)
         answer = predict_rows(trainer, loaded.model.params, rows)
         return prediction_table(answer, model.class_names), answer.get("notes", [])
 
@@ -95,8 +96,8 @@ class WorkloadSiteExport:
 
 def predict_of(job: ClientConfig) -> WorkloadPredict:
     """Return the part that applies a job's model."""
-    model = None if job.trainer else job.model.name
-    return part_of_job("predict", WorkloadPredict, model, job.site_algorithm.name)
+    built_in_model = None if job.trainer else job.model.name
+    return part_of_job("predict", WorkloadPredict, built_in_model, job.site_algorithm.name)
 
 
 def site_formats() -> dict[str, ModelWriter]:

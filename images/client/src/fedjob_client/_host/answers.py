@@ -13,7 +13,7 @@ Item = TypeVar("Item")
 
 
 class Answers(Generic[Item]):
-    """The answers to the last question. One that outlasts a request is there for the next."""
+    """The answers to the last question. A client that is still working when time is up goes on for the next request."""
 
     def __init__(self) -> None:
         self._question: object = None
@@ -22,7 +22,10 @@ class Answers(Generic[Item]):
     async def collect(
         self, question: object, clients: Iterable[int], ask: Callable[[int], Coroutine[Any, Any, Item]], seconds: float
     ) -> dict[int, Item]:
-        """Return the answers that are there after at most some seconds."""
+        """Return the answers that are ready within ``seconds``, by client.
+
+        ``question`` is any value that identifies what ``ask`` asks. A new one discards the answers to the last.
+        """
         if question != self._question:
             self._question = question
             self._running = {}

@@ -2,7 +2,8 @@
 
 Such a process is a *host*. It creates a client's trainer for each call, restores its state from files, and drops it
 afterwards. So its memory does not grow with its clients, and a restart changes nothing. A client that would lose
-something that way stays in memory, as a *resident*.
+something that way stays in memory, as a *resident*. A *step* is a call that may change the state: the creation of the
+initial model, a training or an evaluation.
 """
 
 from collections.abc import Callable
@@ -42,7 +43,8 @@ class HostedClients:
         self._config_of = lru_cache(MAX_KNOWN_CLIENTS)(config.of_client)
         self._loader = TrainerLoader(config, settings, SharedData(), secret)
         self._cache = TrainerCache(self._loader.profile.is_shared)
-        # These wrap the trainer, or learn from its examples.
+        # One unused ("blank") trainer may count the examples of all clients. That does not work with personal layers
+        # or these data sets, which wrap the trainer or learn from its examples.
         is_wrapped = config.model.exclude or config.data.name in ("csv", *SURVEYED)
         self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
         self._residents: dict[int, Loaded] = {}
@@ -57,7 +59,7 @@ class HostedClients:
         columns: tuple[str, ...] | None = None,
         preparation: Preparation | None = None,
     ) -> Result:
-        """Do `Loaded.call` for one client. The function must not keep the job."""
+        """Call a function with one client's loaded job, and store its state. The function must not keep the job."""
         resident = self._residents.get(index)
         create = partial(self._create, index, step)
         loaded = resident or self._loader.load(self._config_of(index), columns, create, step)
@@ -66,29 +68,38 @@ class HostedClients:
         except Cancelled:
             raise
         except BaseException:
-            self._loader.bases.clear()
+            self._loader.bases.clear()  # the failed call may have changed the cached pretrained weights
             raise
         # A trainer that may have a state has to be created within a step, so one that only answers queries is dropped.
         may_stay = step is not None or (loaded.site_cache.is_used and self._loader.profile.keeps_nothing)
         if may_stay and not loaded.is_disposable:
             self._residents[index] = loaded
         is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
-        if self._cache.release(is_unchanged=is_unchanged):
-            loaded.keeper.hand_over()
+        is_kept_for_next_client = self._cache.release(is_unchanged=is_unchanged)
+        if is_kept_for_next_client:
+            loaded.keeper.hand_over()  # the hashes of its attributes need not be taken again
         return result
 
     def known_examples(self, index: int, *, follows: bool = False) -> int | None:
         """Return the number of a client's examples, if that needs no trainer of its own.
 
-        ``follows``: nothing has run in this thread since this method returned a number.
+        Pass ``follows`` if nothing has run in this thread since this method last returned a number. The global random
+        generators then need no reset.
         """
-        if index in self._residents or self._loader.profile.unstable:
+        if self._needs_own_trainer(index):
             return None
         config = self._config_of(index)
         return self._blank.examples(config, partial(self._loader.context, config), follows=follows)
 
+    def _needs_own_trainer(self, index: int) -> bool:
+        """Return whether no other client's trainer can stand in for this client's."""
+        differs_each_time = bool(self._loader.profile.unstable)  # as with `self.id = uuid4()` in the constructor
+        return differs_each_time or index in self._residents
+
     def _create(self, index: int, step: Step | None, make: Callable[[], Trainer], context: ClientContext) -> Trainer:
-        if self._loader.profile.unstable or index in self._residents:  # such trainers are never the same
+        """Construct a client's trainer, or reuse that of the previous client."""
+        if self._needs_own_trainer(index):
             return make()
-        self._loader.profile.first_states.reset_keras()  # a cached trainer's training seeds the others
+        # A reused trainer skips the reset of the random generators. Its training seeds all but those of Keras.
+        self._loader.profile.first_states.reset_keras()
         return self._cache.trainer(make, context, is_training=is_training(step))

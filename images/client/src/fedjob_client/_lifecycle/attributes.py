@@ -83,8 +83,8 @@ def attributes_of(trainer: Any) -> Attributes:
 def _with_layers(trainer: Any, values: dict[str, Any]) -> Attributes:
     """Add the attributes of a `TorchTrainer`'s layers. The loops are inline: a host runs them twice per training."""
     adapter = torch_trainer_module()
-    lightning = tuple(sys.modules[name].LightningModule for name in LIGHTNING_PACKAGES if name in sys.modules)
-    keras_layer = getattr(sys.modules.get("keras"), "Layer", ())
+    lightning_classes = tuple(sys.modules[name].LightningModule for name in LIGHTNING_PACKAGES if name in sys.modules)
+    keras_layer = getattr(sys.modules.get("keras"), "Layer", ())  # without Keras: nothing is an instance of ()
 
     values = {name: value for name, value in values.items() if name not in adapter.TorchTrainer.BOOKKEEPING}
     named = {"self": trainer}
@@ -93,12 +93,13 @@ def _with_layers(trainer: Any, values: dict[str, Any]) -> Attributes:
     for path, layer in trainer.model.named_modules(prefix="model"):
         named[path] = layer
         namespace = vars(layer)
-        bookkeeping = adapter.MODULE_BOOKKEEPING
+        bookkeeping = adapter.MODULE_BOOKKEEPING  # the framework's own attributes, which are no state
         if isinstance(layer, keras_layer):
             bookkeeping = bookkeeping | KERAS_BOOKKEEPING
         if not bookkeeping.issuperset(namespace):
             values |= {f"{path}.{name}": value for name, value in namespace.items() if name not in bookkeeping}
-        if lightning and isinstance(layer, lightning):  # each fit attaches its own, which Lightning does not pickle
+        if lightning_classes and isinstance(layer, lightning_classes):
+            # Each fit attaches a new Trainer of Lightning, which Lightning itself does not pickle either.
             values.pop(f"{path}._trainer", None)
 
         for name, buffer in namespace["_buffers"].items():

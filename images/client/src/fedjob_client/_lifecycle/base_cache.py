@@ -55,8 +55,11 @@ class _Template:
     generators: States
     """The global random generators as the call has left them."""
     digest: bytes
+    """A hash of the values, the base and the generators. Clients whose calls give the same one share a template."""
     frozen_digests: list[object]
+    """A hash of each frozen parameter."""
     samples: list[object]
+    """A hash of a few values of each frozen parameter, which is quick to check."""
 
 
 class BaseCache:
@@ -92,6 +95,7 @@ class BaseCache:
     def _construct_with_common_model(self, factory: Any, context: ClientContext) -> Any:
         if not self._is_enabled:
             return factory(context)
+        # Construct it in two steps, so that the constructor finds our `make_model` on the instance.
         trainer = object.__new__(factory.func)
         vars(trainer)["make_model"] = partial(self._common_model, trainer)
         trainer.__init__(context, **factory.keywords)
@@ -99,14 +103,15 @@ class BaseCache:
 
     def _common_model(self, trainer: Any) -> Any:
         """Replace ``make_model`` for a class whose module is the same at all clients."""
-        del vars(trainer)["make_model"]  # `init` draws from another seed
+        del vars(trainer)["make_model"]  # a later call, for the job's initial model, has another seed and must run
         num_classes = trainer.data.num_classes
         owners = (trainer, trainer.context)
         # Without adapters, each call begins by overwriting all parameters. Clones would only double the memory.
-        clones = trainer.shared != "all"
+        has_frozen_base = trainer.shared != "all"
 
         def copy_of(model: Any) -> Any:
-            return _copied({"model": model}, [], owners, owners, clones=clones)["model"]
+            copies = _copied({"model": model}, shared=[], owners=owners, new_owners=owners, clones=has_frozen_base)
+            return copies["model"]
 
         if num_classes in self._common_models:
             return copy_of(self._common_models[num_classes])
@@ -164,12 +169,13 @@ class BaseCache:
         placeholders = (object(), object())
         generators = current_states()
         values = {**vars(trainer), "model": model}
-        earlier = {name: values.pop(name) for name in before.attributes.values}
+        earlier = {name: values.pop(name) for name in before.attributes.values}  # leaves what make_model has added
         if changed := self._snapshot(earlier, owners).differences(before):
             raise ValueError(f"make_model changes the attribute {changed[0]}")
         if "data" in values and _is_unchanged(values["data"], trainer):
             del values["data"]  # the next trainer reads its own at the first use
-        if not self._digests:
+        is_first_template = not self._digests
+        if is_first_template:
             self._profile.find_globals(trainer)
         snapshot = self._snapshot(values, owners)
         _check_copyable(snapshot, model)
@@ -193,9 +199,11 @@ class BaseCache:
     def _admit(self, trainer: Any, template: _Template) -> None:
         """Keep a template, unless the rest of the constructor has changed the base, or a training would."""
         frozen = list(_frozen(template.values["model"]))
-        vars(trainer).pop("_fedjob_fates", None)  # the cached roles of its tensors may be outdated
-        trained = {item.data_ptr() for item in trainer._fedjob_tensors().values()}  # noqa: SLF001 - not for subclasses
-        trains_base = any(parameter.data_ptr() in trained for parameter in frozen)
+        # `_fedjob_fates` caches which tensors are shared, personal or frozen. The constructor may have changed that.
+        vars(trainer).pop("_fedjob_fates", None)
+        trained_tensors = trainer._fedjob_tensors().values()  # noqa: SLF001 - not for subclasses
+        trained_addresses = {tensor.data_ptr() for tensor in trained_tensors}
+        trains_base = any(parameter.data_ptr() in trained_addresses for parameter in frozen)
         if trains_base or [array_digest(parameter) for parameter in frozen] != template.frozen_digests:
             self._disable("the constructor or the job changes tensors that make_model has frozen")
         else:
@@ -207,7 +215,7 @@ class BaseCache:
         if "model" in values:
             skipped += _frozen(values["model"])
         named = {str(position): item for position, item in enumerate(skipped)}
-        attributes = Attributes(values=values, named=named)
+        attributes = Attributes(values=values, named=named)  # of a named object, only the name is hashed
         return Snapshot(attributes, lambda _name, _position, item: self._profile.is_shared(item))
 
     def _disable(self, reason: str) -> None:
@@ -238,7 +246,7 @@ def _samples(model: Any) -> list[object]:
 
 def _is_unchanged(data: Any, trainer: Any) -> bool:
     """Return whether the examples that ``make_model`` has read are still those of the client."""
-    reread = type(trainer).data.func(trainer)
+    reread = type(trainer).data.func(trainer)  # bypasses the cached_property
     for name in ("train", "test"):
         if name not in vars(data):  # it was never read
             continue
@@ -260,6 +268,7 @@ def _check_copyable(snapshot: Snapshot, model: Any) -> None:
         captured = _captured_by_functions(fingerprint.objects)
         if fingerprint.unreadable:
             raise ValueError(f"{name} holds {fingerprint.unreadable}")
+        # A snapshot does not list tuples among its objects, so any captured tuple may hold an original.
         if any(id(item) in originals or type(item) is tuple for item in captured):
             raise ValueError(f"{name} holds a function that has captured an object")
 
@@ -282,7 +291,11 @@ def _copied(
     *,
     clones: bool = True,
 ) -> dict[str, Any]:
-    """Return a deep copy whose parameters share their memory; with ``clones``, only the frozen ones."""
+    """Return a deep copy of a module and further attributes, which refers to ``new_owners`` in place of ``owners``.
+
+    The ``shared`` objects are not copied. The parameters are new objects on the same memory, except that with
+    ``clones`` the trainable ones get their own.
+    """
     replacements = {id(item): item for item in shared}
     for owner, new_owner in zip(owners, new_owners, strict=True):
         replacements[id(owner)] = new_owner

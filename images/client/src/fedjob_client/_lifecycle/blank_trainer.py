@@ -44,8 +44,10 @@ class _Blank:
 
     trainer: Any
     fingerprint: bytes
+    """A hash by which it is compared with the new trainers of other clients."""
     generators: States
     content: object
+    """A value by which it is compared with itself after each count."""
 
 
 class BlankTrainer:
@@ -69,11 +71,11 @@ class BlankTrainer:
     def examples(self, config: ClientConfig, context: Callable[[], ClientContext], *, follows: bool) -> int | None:
         """Return the number that the client's own trainer would announce; ``None`` if only that trainer can tell.
 
-        With ``follows``, the generators are still as the last successful call has found them.
+        Pass ``follows`` if nothing has run since the last successful call: the global generators then need no reset.
         """
         blank = self._blank
         self._blank = None  # it is put back only after a count that has left it unchanged
-        if blank is None and not (self._tries_left and self._cache.fingerprint_of_another(config.index)):
+        if blank is None and not self._may_construct(config.index):
             return None
         set_identity(os.environ, config)
         try:
@@ -94,11 +96,15 @@ class BlankTrainer:
             return None
         if self._content(trainer) != blank.content or current_states() != blank.generators:
             return None
-        vars(trainer).pop("data", None)
+        vars(trainer).pop("data", None)  # the cached examples of this client
         self._cache.note(config.index, blank.fingerprint)
         if count is not None:
             self._blank = blank
         return count
+
+    def _may_construct(self, index: int) -> bool:
+        """Return whether a try is left, and another client has had a trainer to compare a blank one with."""
+        return self._tries_left > 0 and bool(self._cache.fingerprint_of_another(index))
 
     def _new(self, context: ClientContext) -> _Blank | None:
         """Construct a trainer; return ``None`` if it may depend on its client, or is too large to keep."""
@@ -107,8 +113,9 @@ class BlankTrainer:
             trainer = self._construct(index, context)
         generators = current_states()
         fingerprint = self._cache.fingerprint_of(trainer)
-        knows_client = read_fields & PER_CLIENT_FIELDS or read_variables.keys() & PER_CLIENT_VARIABLES
-        if fingerprint is None or knows_client:
+        client_fields = read_fields & PER_CLIENT_FIELDS
+        client_variables = read_variables.keys() & PER_CLIENT_VARIABLES
+        if fingerprint is None or client_fields or client_variables:
             return None
         model_bytes = sum(parameter.nbytes for parameter in trainer.model.parameters())
         if model_bytes > MAX_BYTES or fingerprint != self._cache.fingerprint_of_another(index):

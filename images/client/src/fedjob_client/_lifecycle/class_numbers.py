@@ -20,7 +20,9 @@ from fedjob_protocol._records.model_signature import MAX_CLASS_NUMBER
 
 Classes: TypeAlias = dict[str, int]
 Moment: TypeAlias = Literal["__init__", "__iter__"]
+"""The method of ``DataLoader`` that is watched: its creation, or the start of a loop over it."""
 MAX_DEPTH: Final = 10
+"""The most levels of wrappers that are searched."""
 MAX_DATASETS: Final = 16
 """The most data sets that one call keeps in memory: a loop may create a new one for each epoch."""
 
@@ -34,8 +36,9 @@ class _Collated:
         self.dataset = dataset
 
 
-def _collates_plainly(loader: Any) -> bool:
-    return getattr(getattr(loader, "collate_fn", None), "__module__", "").startswith("torch.utils.data")
+def _has_default_collate(loader: Any) -> bool:
+    collate = getattr(loader, "collate_fn", None)
+    return getattr(collate, "__module__", "").startswith("torch.utils.data")
 
 
 @contextmanager
@@ -54,11 +57,12 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
         if dataset is last:  # a loop may begin its loader anew for each batch
             return
         last = dataset
-        if len(datasets) < MAX_DATASETS and id(dataset) not in noted and _numbered(dataset):
+        if len(datasets) < MAX_DATASETS and id(dataset) not in noted and _numbered_parts(dataset):
             noted.add(id(dataset))
-            datasets.append(dataset if _collates_plainly(loader) else _Collated(dataset))
+            datasets.append(dataset if _has_default_collate(loader) else _Collated(dataset))
 
-    if loader_class := getattr(sys.modules.get("torch.utils.data"), "DataLoader", None):
+    loader_class = getattr(sys.modules.get("torch.utils.data"), "DataLoader", None)  # without importing PyTorch
+    if loader_class:
         _observe(loader_class)
     token = _WATCHER.set((moment, note))
     try:
@@ -73,14 +77,15 @@ def as_classes(value: Any) -> Classes | None:
         return None
     with suppress(TypeError):
         classes = {str(name): operator.index(number) for name, number in value.items()}
-        return {name: number for name, number in classes.items() if 0 <= number <= MAX_CLASS_NUMBER}  # -1: ignored
+        # A number such as -1 marks a class that the loss ignores.
+        return {name: number for name, number in classes.items() if 0 <= number <= MAX_CLASS_NUMBER}
     return None
 
 
 def classes_in(dataset: Any) -> list[tuple[Any, Classes]]:
     """Return the ``class_to_idx`` of each part of a data set, and the numbers that its labels really have."""
     numberings = []
-    for part in _numbered(dataset):
+    for part in _numbered_parts(dataset):
         declared = part.class_to_idx
         actual = _transformed(part)
         if actual:
@@ -89,17 +94,18 @@ def classes_in(dataset: Any) -> list[tuple[Any, Classes]]:
 
 
 def keeps_labels(dataset: Any) -> bool:
-    """Return whether only PyTorch's own wrappers lie above the numbered parts of a data set."""
-    if type(dataset).__module__ == "torch.utils.data.dataset":
-        return all(keeps_labels(part) for part in _wrapped(dataset) if _numbered(part))
+    """Return whether a data set's labels surely follow its numbering: only PyTorch's own wrappers lie above that."""
+    is_torch_wrapper = type(dataset).__module__ == "torch.utils.data.dataset"
+    if is_torch_wrapper:
+        return all(keeps_labels(part) for part in _wrapped(dataset) if _numbered_parts(part))
     if not _has_numbering(dataset) or _overrides_torchvision(type(dataset)):
         return False
-    return not any(_numbered(part) for part in _wrapped(dataset))
+    return not any(_numbered_parts(part) for part in _wrapped(dataset))
 
 
 def is_of_a_dataset(declared: Any, trainer: Any) -> bool:
     """Return whether a ``class_to_idx`` is the very one of a data set or loader among a trainer's attributes."""
-    return any(part.class_to_idx is declared for dataset in _wrapped(trainer) for part in _numbered(dataset))
+    return any(part.class_to_idx is declared for dataset in _wrapped(trainer) for part in _numbered_parts(dataset))
 
 
 def _overrides_torchvision(kind: type) -> bool:
@@ -133,7 +139,7 @@ def _observe(loader_class: Any) -> None:
     loader_class.__iter__ = observed("__iter__")
 
 
-def _numbered(dataset: Any) -> list[Any]:
+def _numbered_parts(dataset: Any) -> list[Any]:
     """Return the outermost data sets with a numbering, below wrappers such as ``Subset`` and ``ConcatDataset``."""
     numbered = []
     seen = set[int]()
@@ -170,9 +176,13 @@ def _wrapped(item: Any) -> Iterator[Any]:
 
 
 def _is_dataset(value: Any) -> bool:
+    """Guess whether a value is a data set or a loader: an iterable with attributes, but no array or mapping."""
     kind = type(value)
     is_iterable = hasattr(kind, "__getitem__") or hasattr(kind, "__iter__")
-    return is_iterable and hasattr(value, "__dict__") and not hasattr(kind, "shape") and not isinstance(value, Mapping)
+    if not is_iterable or not hasattr(value, "__dict__"):
+        return False
+    is_array = hasattr(kind, "shape")
+    return not is_array and not isinstance(value, Mapping)
 
 
 def _transformed(dataset: Any) -> Classes | None:
@@ -181,7 +191,7 @@ def _transformed(dataset: Any) -> Classes | None:
     transform = getattr(dataset, "target_transform", None)
     if not classes or not callable(transform):
         return classes
-    states = current_states()
+    states = current_states()  # of the global random generators: our calls must not change the training's numbers
     try:
         transform = copy.deepcopy(transform)
         labels = {name: _label(transform(number)) for name, number in classes.items()}
@@ -195,7 +205,8 @@ def _transformed(dataset: Any) -> Classes | None:
 def _label(target: Any) -> Any:
     """Return the number of a target, which may be a tensor, a float or one-hot."""
     values = target.reshape(-1).tolist() if hasattr(target, "reshape") else [target]
-    value = values[0] if len(values) == 1 else values.index(max(values))
+    is_one_hot = len(values) != 1
+    value = values.index(max(values)) if is_one_hot else values[0]
     if isinstance(value, float) and value.is_integer():
         return int(value)
     return value

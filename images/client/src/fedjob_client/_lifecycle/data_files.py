@@ -37,13 +37,15 @@ class _File(NamedTuple):
     size: int
     modified_ns: int
     changed_ns: int
+    """The inode's time, which shows a write even if the time of modification was set back."""
 
 
 class DataFiles:
-    """Some files or folders as they were at its creation, without the subfolder that holds ``state_dir``."""
+    """Remembers the content of some files and folders. A subfolder that holds the client's ``state_dir`` is skipped."""
 
     def __init__(self, roots: Sequence[Path], state_dir: Path | None = None) -> None:
         self._roots = [root.absolute() for root in roots]
+        # A SAS file keeps the labels of its values in a separate catalog, which is part of the data.
         catalogs = [Path(path) for root in self._roots for path in catalog_locations(str(root))]
         self._roots += catalogs
         self._skipped: set[str] = set()
@@ -81,17 +83,22 @@ class DataFiles:
     def _list(self) -> list[_File]:
         files: list[_File] = []
         for position, root in enumerate(self._roots):
-            walk = self._walk(str(position), os.path.realpath(root), set())
+            walk = self._walk(name=str(position), path=os.path.realpath(root), visited=set())
             files += islice(walk, MAX_LISTED_FILES)
         return files
 
     def _walk(self, name: str, path: str, visited: set[str]) -> Iterator[_File]:
+        """Yield the files at or below a path, in sorted order. ``visited`` guards against cycles of links."""
         with suppress(OSError):  # the trainer reports a file that it needs and cannot read
             status = os.stat(path)  # noqa: PTH116 - Path takes longer than the call
             if stat.S_ISREG(status.st_mode):
                 yield _File(name, path, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
-            elif stat.S_ISDIR(status.st_mode) and (real := os.path.realpath(path)) not in visited:
-                visited |= {real, *self._skipped}
+            elif stat.S_ISDIR(status.st_mode):
+                real_path = os.path.realpath(path)
+                if real_path in visited:
+                    return
+                # The skipped folders are added only after the test, so a root is read even if it is one of them.
+                visited |= {real_path, *self._skipped}
                 for entry in sorted(os.listdir(path)):  # noqa: PTH208
                     if not entry.startswith(".") and entry != "__pycache__":
                         yield from self._walk(f"{name}/{entry}", f"{path}{os.sep}{entry}", visited)

@@ -33,6 +33,7 @@ from fedjob_client.trainer import ClientContext, TrainConfig
 from fedjob_protocol.config import DataConfig, PartitionConfig
 
 ATOMS: Final = frozenset({type(None), bool, int, float, complex, str, bytes})
+"""The types that are hashed by value, and refer to nothing else."""
 WITHOUT_STATE: Final = (ClientContext, ModuleType, type, weakref.ref, type(threading.Lock()), type(threading.RLock()))
 CALLBACKS: Final = ("on_epoch", "check_cancelled")
 
@@ -109,15 +110,15 @@ class Snapshot:
         """Hash one attribute, depth first and without recursion."""
         fingerprint = Fingerprint()
         stack = [value]
-        parts: list[object] = []
-        positions: dict[int, int] = {}
+        parts: list[object] = []  # a description of each item, in plain values
+        positions: dict[int, int] = {}  # of the objects that were met, by identity
         while stack:
             item = stack.pop()
             if type(item) in ATOMS:
                 parts.append(item)
             elif type(item) is tuple:  # its identity means nothing
-                parts.append(_spread(item, stack))
-            elif (label := self._names.get(id(item)) or _global_name(item)) is not None:
+                parts.append(_inline_or_push(item, stack))
+            elif (label := self._name_of(item)) is not None:
                 parts.append(("name", label))
             elif id(item) in positions:
                 parts.append(("again", positions[id(item)]))
@@ -130,16 +131,21 @@ class Snapshot:
         fingerprint.digest = xxhash.xxh3_128_digest(serialized)
         return fingerprint
 
+    def _name_of(self, item: Any) -> str | None:
+        """Return the name of an object whose content is not hashed: the trainer, a layer, a class or the like."""
+        return self._names.get(id(item)) or _global_name(item)
+
     def _visit(self, name: str, item: Any, fingerprint: Fingerprint, stack: list[Any]) -> object:
         """Return the digest of a leaf, or put an object's contents on the stack."""
-        if self._is_shared(name, len(fingerprint.objects), item):
-            fingerprint.shared.append(len(fingerprint.objects))
+        position = len(fingerprint.objects)
+        if self._is_shared(name, position, item):
+            fingerprint.shared.append(position)
             self.leaves[id(item)] = id(item)
         elif id(item) not in self.leaves:
             try:
                 digest = self._leaf(item)
                 if digest is None:
-                    return _spread(_contents(item), stack)
+                    return _inline_or_push(_contents(item), stack)
             except Exception:  # noqa: BLE001 - objects refuse pickling with errors of many types
                 fingerprint.unreadable = type(item).__name__
                 return None
@@ -155,6 +161,7 @@ class Snapshot:
         if isinstance(item, Dataset):
             return self._dataset_digest(item)
         if isinstance(item, FunctionType):
+            # A function is a leaf if it has captured only plain values and named objects, such as `self`.
             captured = _contents(item)
             if all(type(value) in ATOMS or id(value) in self._names for value in captured):
                 return tuple(self._names.get(id(value), value) for value in captured)
@@ -196,6 +203,7 @@ def array_digest(item: Any) -> tuple[object, ...]:
         content = np.ravel(item, order="K").view(np.uint8).data if item.itemsize else b""
         return item.dtype.str, item.shape, item.flags.c_contiguous, xxhash.xxh3_128_digest(content)
     flat = item.detach().cpu().resolve_conj().resolve_neg().contiguous().view(-1)
+    # A tensor of one value counts as contiguous whatever its stride, but a view as bytes needs a stride of 1.
     content = flat.as_strided((len(flat),), (1,)).view(sys.modules["torch"].uint8).numpy()
     return str(item.dtype), tuple(item.shape), item.device.type, item.requires_grad, xxhash.xxh3_128_digest(content)
 
@@ -208,13 +216,13 @@ def _gradient_digest(array: Any) -> tuple[object, ...] | None:
 
 def _global_name(item: Any) -> str | None:
     """Return the name of a class or function that pickle can import."""
-    if isinstance(item, type | FunctionType) and "<" not in item.__qualname__:
+    if isinstance(item, type | FunctionType) and "<" not in item.__qualname__:  # as in <lambda> and <locals>
         return f"{item.__module__}:{item.__qualname__}"
     return None
 
 
-def _spread(items: tuple[Any, ...], stack: list[Any]) -> object:
-    """Return plain items, or put others on the stack and return their number."""
+def _inline_or_push(items: tuple[Any, ...], stack: list[Any]) -> object:
+    """Describe the items of a container: by themselves if all are `ATOMS`; else by their number, and walk them next."""
     if ATOMS.issuperset(map(type, items)):
         return items
     stack.extend(items)
@@ -246,8 +254,8 @@ def _pickled_contents(item: Any) -> tuple[Any, ...]:
     reads = reads_of(item) if isinstance(item, DataConfig | PartitionConfig) else set()
     earlier_reads = set(reads)
     reduced = reducer(item) if reducer else item.__reduce_ex__(4)
-    reads &= earlier_reads
-    if isinstance(reduced, str):
+    reads.intersection_update(earlier_reads)
+    if isinstance(reduced, str):  # the name of a global
         return (reduced,)
     if files := _keras_files(reduced):
         return files

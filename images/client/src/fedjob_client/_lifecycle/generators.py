@@ -26,7 +26,11 @@ States: TypeAlias = dict[str, Any]
 """States of generators by library, as plain values that can be compared."""
 
 CHOSEN_SEEDS: Final = 2**32
-"""Our seeds for PyTorch are above this, so that they differ from those that people choose."""
+"""The bit that is set in each seed that we derive for PyTorch, so that it differs from those that people choose."""
+_PYTHON_BYTES: Final = slice(0, 24)
+_NUMPY_BYTES: Final = slice(24, 56)
+_TORCH_BYTES: Final = slice(56, 64)
+"""The parts of a derived key that seed each generator."""
 _NO_CLIENT: Final = -1
 """Takes the place of a client's index during the import, which serves all clients."""
 
@@ -65,6 +69,7 @@ class AfterImport:
     """The global state that the import of a trainer has chosen."""
 
     seeded: States = field(default_factory=dict)
+    """The states of the generators that it has seeded."""
     torch_seed: int | None = None
     keras_names: dict[str, int] | None = None
     """The counters from which Keras names layers ``dense_1``, ``dense_2`` and so on."""
@@ -110,11 +115,12 @@ class FirstStates:
     def watching(self, index: int) -> Iterator[Callable[[], set[str]]]:
         """Run a trainer's code, and yield a function that returns the generators that it has seeded.
 
-        The others become secret as soon as it turns out to add noise. PyTorch is seeded if the code imports it.
+        If the code turns out to add noise for privacy, the generators that it has not seeded get secret states at
+        once. If it imports PyTorch, that is seeded for the client.
         """
         restart_numbering()
         names: set[str] = set()
-        our_torch_seeds = {_torch_seed()}
+        our_torch_seeds = {_torch_seed()}  # any other seed that PyTorch reports later is the trainer's
 
         def seeded() -> set[str]:
             if _torch_seed() in our_torch_seeds:
@@ -122,7 +128,7 @@ class FirstStates:
             return names | {"torch", "cuda"}
 
         def seed_imported_torch() -> None:
-            seed_torch(int.from_bytes(self._key(index)[56:]) | CHOSEN_SEEDS)
+            seed_torch(_torch_seed_from(self._key(index)))
             our_torch_seeds.add(_torch_seed())
 
         def make_secret() -> None:
@@ -156,9 +162,9 @@ class FirstStates:
     def seed(self, *numbers: int) -> None:
         """Seed all generators from the job's seed and some numbers."""
         key = self._key(*numbers)
-        random.seed(int.from_bytes(key[:24]))
-        np.random.seed(np.frombuffer(key[24:56], np.uint32))  # noqa: NPY002
-        seed_torch(int.from_bytes(key[56:]) | CHOSEN_SEEDS)
+        random.seed(int.from_bytes(key[_PYTHON_BYTES]))
+        np.random.seed(np.frombuffer(key[_NUMPY_BYTES], np.uint32))  # noqa: NPY002
+        seed_torch(_torch_seed_from(key))
 
     @staticmethod
     def scramble(keep: Collection[str] = ()) -> None:
@@ -169,14 +175,18 @@ class FirstStates:
             np.random.seed()  # noqa: NPY002
         if "torch" not in keep and (torch := sys.modules.get("torch")):
             seed_torch(secrets.randbits(63))
-            _scrambled(torch.default_generator)
+            _scrambled(torch.default_generator)  # replaces its whole state, of which a seed sets too few bits
 
     def _key(self, *numbers: int) -> bytes:
-        """Derive 64 bytes from some numbers: 24 seed Python's generator, 32 NumPy's and 8 PyTorch's."""
+        """Derive 64 bytes from some numbers, such as a client's index, and from the job's seed or the secret."""
         label = "/".join(map(str, numbers)).encode()
         if self._seed is None or self.is_secret:
             return hashlib.blake2b(label, key=self._secret).digest()
         return hashlib.blake2b(label, key=self._seed.to_bytes(8)).digest()
+
+
+def _torch_seed_from(key: bytes) -> int:
+    return int.from_bytes(key[_TORCH_BYTES]) | CHOSEN_SEEDS
 
 
 def _torch_seed() -> int | None:

@@ -38,7 +38,8 @@ def identity_reads(*, with_copies: bool = False) -> Iterator[dict[str, str]]:
 
         def __getitem__(self, name: str) -> str:
             value: str = super().__getitem__(name)
-            if name in VARIABLES and (with_copies or not isinstance(name, _NameFromLoop)):
+            is_asked_by_name = not isinstance(name, _NameFromLoop)
+            if name in VARIABLES and (is_asked_by_name or with_copies):
                 reads[name] = value
             return value
 

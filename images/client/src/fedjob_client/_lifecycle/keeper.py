@@ -11,6 +11,9 @@ has one `StateKeeper`, and uses it for every call of its trainer::
 
 A repeated step thus starts where its first run did. A state that cannot be stored does not fail the job: it stays in
 the trainer, and `StateKeeper.problem` says why.
+
+A *host* is a process that runs many clients in turn. A *member* is a client that a site runs under its own policy.
+*Personal layers* stay at their client. The `TrainerProfile` has what the process knows of the trainer's class.
 """
 
 import logging
@@ -94,6 +97,7 @@ class StateKeeper:
         self._profile = profile
         self._settings = settings
         self._memory: dict[Step, Kept] = {}
+        """The stored states of a client without a folder."""
         self._seeded: Callable[[], set[str]] = set
         """Returns the global generators that the trainer has seeded in the current step."""
         self.step: Step | None = None
@@ -114,12 +118,14 @@ class StateKeeper:
         self._current = NOTHING
         """The trainer's state, without the values."""
         self._is_captured = False
+        """True once the state has been taken out of the trainer in the latest step."""
         self._unwritten: Kept | None = None
         """The captured state that `store` has to write; ``None`` if the step has changed nothing."""
         self._first_generators: States = {}
+        """The global random generators as the constructor has left them."""
         self.problem: Exception | None = None
         """Why the state is only in the trainer, from now on."""
-        self._last_step: Step = (-1, 0)
+        self._last_step: Step = (-1, 0)  # sorts before every real step
         self._missed_rollback = False
         """With a `problem`: a step has started from what a repeated or an unfinished one has left."""
 
@@ -148,12 +154,14 @@ class StateKeeper:
     @property
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object and its trainer."""
-        if self._settings.folder is None:
-            return self._profile.keeps_nothing and not (self._settings.is_declared or stores_itself(self._trainer))
-        return self.problem is None
+        if self._settings.folder is not None:
+            return self.problem is None
+        if not self._profile.keeps_nothing or self._settings.is_declared:
+            return False
+        return not stores_itself(self._trainer)
 
     def hand_over(self) -> None:
-        """Let the next client that gets this trainer, which `has_no_state`, use its fingerprints."""
+        """Pass the hashes of this trainer's attributes on to the next client that reuses it. It `has_no_state`."""
         self._profile.unchanged = self._state.lasting_snapshot() if self._state else None
 
     def create(self, make: Callable[[], Trainer]) -> Trainer:
@@ -166,10 +174,13 @@ class StateKeeper:
         self.release()
         trainer = make()
         profile.keeps_nothing = keeps_nothing(inner_trainer(trainer))
+        # Without a `state_dict`, the state is inferred from the attributes that a step changes.
         is_inferred = not (profile.keeps_nothing or isinstance(inner_trainer(trainer), Stateful))
         is_hosted_step = self._settings.is_dropped and self.step is not None
-        if is_hosted_step and is_inferred and profile.unstable is None:
-            # The second trainer shows which objects are shared, the third which attributes differ each time.
+        is_studied = profile.unstable is not None
+        if is_hosted_step and is_inferred and not is_studied:
+            # Construct it three times. The second trainer shows which objects all trainers share, and the third
+            # which attributes differ each time.
             profile.study(inner_trainer(trainer))
             del trainer
             second = profile.study(inner_trainer(make()))
@@ -188,12 +199,14 @@ class StateKeeper:
     def begin(self, step: Step | None) -> bool:
         """Prepare the trainer, if there is one, for a call; return false if that takes a new trainer."""
         self.step = step
-        if step is None or self._trainer is None or self._files is not None:
+        has_begun = self._files is not None
+        if step is None or self._trainer is None or has_begun:
             return True
         files = self._files_for(step)
         if self.problem:  # the trainer has the only state, so nothing can be undone
             is_repeated = step <= self._last_step
-            self._missed_rollback |= is_repeated or not self._is_captured
+            was_last_unfinished = not self._is_captured
+            self._missed_rollback |= is_repeated or was_last_unfinished
         elif not self._has_state_of(files.previous):
             is_restored = self._restore(files)
             if not is_restored:
@@ -219,14 +232,17 @@ class StateKeeper:
 
     @contextmanager
     def _undoing_layers(self) -> Iterator[None]:
-        """Remove the personal layers that a failing block adds. Those of an earlier attempt may have counted."""
+        """Remove the personal layers that a failing block has stored.
+
+        Those that were there before stay, since the update of an earlier attempt at this round may have counted.
+        """
         layers = {} if self._settings.layers is None else self._settings.layers
         before = set(iter(layers))
         try:
             yield
         except BaseException:
-            for number in set(layers) - before:
-                del layers[number]
+            for round_number in set(layers) - before:
+                del layers[round_number]
             raise
 
     def end(self) -> None:
@@ -251,7 +267,7 @@ class StateKeeper:
     def store(self) -> None:
         """Store the state that the step leaves. If that is not possible, set `problem`."""
         files = self._files
-        if files is None or files.is_late:
+        if files is None or files.is_late:  # a later step has already stored its state
             return
         self._capture()
         if not self.problem:
@@ -272,7 +288,8 @@ class StateKeeper:
 
     def _files_for(self, step: Step) -> StateFiles:
         settings = self._settings
-        has_other_files = settings.is_declared or stores_itself(self._trainer) is not None
+        is_flower_app = stores_itself(self._trainer) is not None
+        has_other_files = settings.is_declared or is_flower_app
         may_have_state = has_other_files or not self._profile.keeps_nothing
         if settings.folder and may_have_state and not self.problem:
             return StateFiles(settings.folder, step, settings.job_digest)
@@ -313,6 +330,7 @@ class StateKeeper:
         return not (is_training(step) and seeds_each_training(self._trainer))
 
     def _set_generators(self, step: Step) -> None:
+        """Set the global generators for a step: to secret states, to a seed of the round, or as they were left."""
         if not self._uses_generators(step):
             return
         first_states = self._profile.first_states
@@ -339,7 +357,7 @@ class StateKeeper:
         self._is_captured = True
         self._stored_at = None
 
-        captured = None
+        captured = None  # stays so if the state is unchanged, or cannot be stored
         if not self.problem:
             limit = None if self._settings.folder else MAX_BYTES_IN_MEMORY
             may_keep_file = before.has_values and generators == before.generators
@@ -351,7 +369,9 @@ class StateKeeper:
         after = replace(captured or before, generators=generators, since=before.since)
         if after.since is None and self._carries_over(before, after):
             round_number, _ = self.step
-            after = replace(after, since=round_number + 1 if is_evaluation(self.step) else round_number)
+            # An evaluation ends its round, so a state that it leaves first affects the next one.
+            first_round = round_number + 1 if is_evaluation(self.step) else round_number
+            after = replace(after, since=first_round)
         self._log_changes(before, after)
         has_changed = captured is not None and after != before
         self._unwritten = after if has_changed else None
@@ -367,7 +387,7 @@ class StateKeeper:
 
     def _carries_over(self, before: Kept, after: Kept) -> bool:
         """Return whether later steps may depend on this one. A generator that a training seeds does not count."""
-        if self._settings.is_private:
+        if self._settings.is_private:  # the answer leaves the client, so it must not depend on the data
             return is_training(self.step) and (self._settings.is_declared or isinstance(self._trainer, Stateful))
         if self.problem or after.has_values or stores_itself(self._trainer):
             return True

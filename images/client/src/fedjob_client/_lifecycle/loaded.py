@@ -3,7 +3,8 @@
 A *step* is the creation of the initial model, a training or an evaluation. `call` gives the trainer its identity and
 its stored state, runs the step, and stores the new state. A trainer whose training has raised is *stale*: the next call
 replaces it, as a restart would. With ``training.localBaseline``, a *twin* of the job holds the separate trainer of the
-model that the client trains alone.
+model that the client trains alone. The *survey* compares the sites' columns before round 1, and gives the
+*preparation*: the rules by which rows become examples. A *host* is a process with many clients.
 """
 
 import gc
@@ -62,6 +63,7 @@ class Loaded:
         self.load_twin: Callable[[tuple[str, ...] | None, Step | None], Loaded] | None = None
         """Loads the job again, with a trainer and a state of its own. Set if training alone needs that."""
         self.site_cache = SiteCache()
+        """Holds what the job's algorithm keeps in memory between its questions to this client."""
         self._twin: Loaded | None = None
         self._make = make
         self._is_stale = False
@@ -110,11 +112,14 @@ class Loaded:
     def working_trainer(self, columns: tuple[str, ...] | None = None) -> Trainer:
         """Return a working trainer. Call it in the worker's thread: this may create one, which takes time.
 
-        ``columns`` is the order of a task. A trainer that has read its examples in another one is replaced.
+        ``columns`` is the order of the features that the job has chosen. A trainer that has read its examples in
+        another order is replaced.
         """
         order = self.context.column_order
-        if columns and order and order.adopt(columns):
-            self._is_stale = True
+        if columns and order:
+            has_read_other_order = order.adopt(columns)
+            if has_read_other_order:
+                self._is_stale = True
         if self._is_stale:
             self.current_trainer = None
             self.site_cache = SiteCache()  # the new trainer may read other rows
@@ -192,14 +197,15 @@ class Loaded:
         """Within a `call`, do the same for the model that the client trains alone. This job's state is not changed."""
         if self.load_twin is None:
             return function(self)
-        generators = current_states()
+        generators = current_states()  # the twin must not change this job's global random numbers
         try:
             if self._twin is None:
                 self._twin = self.load_twin(columns, step)
             return self._twin.call(self.config.index, function, step=step, columns=columns, preparation=preparation)
         finally:
             set_states(generators)
-            if self._twin and self._twin.keeper.settings.is_dropped and self._twin.is_disposable:
+            twin = self._twin
+            if twin and twin.keeper.settings.is_dropped and twin.is_disposable:  # a host frees it after each call
                 self._twin = None
 
     @property
@@ -209,6 +215,7 @@ class Loaded:
         return self.keeper.is_disposable and is_twin_disposable and not self.site_cache.is_used
 
     def _begin(self, step: Step | None, columns: tuple[str, ...] | None, preparation: Preparation | None) -> None:
+        """Provide a trainer that has the state from which a step starts, and convert its table."""
         self.keeper.step = step
         if not self._is_stale:
             self._is_stale = True  # it stays so if restoring the state raises halfway
@@ -217,5 +224,6 @@ class Loaded:
         table = table_of(self.working_trainer(columns))
         if table is not None and preparation is not None:
             self.check_preparation(table, preparation)
-            check_preparation(self.config, table, preparation)  # first: the errors of preparing tell about the rows
+            # Check the rules of differential privacy before converting, since its errors tell about the rows.
+            check_preparation(self.config, table, preparation)
             table.prepare(preparation)

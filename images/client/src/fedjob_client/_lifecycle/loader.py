@@ -3,7 +3,8 @@
 A process has one `TrainerLoader` for its job. A single client calls `load` once; a *host*, which runs many clients in
 turn, does so for each call. A *member* is a client that a site has started under its own policy. `load` returns a
 `Loaded` job, whose trainer is wrapped where needed: in `Personal` for layers that stay at the client, and in
-`TableTrainer` for data that need a survey before the trainer can exist.
+`TableTrainer` for data that need a *survey* before the trainer can exist. The survey compares the sites' columns, and
+gives the *preparation* by which rows become examples. A *base* is a model's frozen, pretrained part.
 """
 
 import copy
@@ -90,13 +91,15 @@ class TrainerLoader:
     ) -> None:
         self._settings = settings
         self._shared_data = shared_data
+        self._is_host = shared_data is not None
         self._is_member = bool(settings.server_urls)
         self._is_private = bool(config.privacy and config.privacy.differential)
         self.profile = TrainerProfile(modules=partial(own_modules, config))
         seed = None if secret else config.seed
         self.profile.first_states = FirstStates(secret, seed=seed, is_private=self._is_private)
         self.profile.keeps_nothing = config.trainer is None
-        # `vectorize` checks a trainer by calling it. Doing that again would leave traces that a host's clients lack.
+        # `vectorize` checks a trainer by calling it, which may leave traces in it. The results are kept for the whole
+        # process, so that later trainers are not checked again, just as on a host.
         self._checks = Results() if config.training and config.training.vectorize else None
         self.bases = BaseCache(self.profile)
         self.hosting_problem: str | None = None
@@ -106,8 +109,9 @@ class TrainerLoader:
         self._data = _data_of(config, is_member=self._is_member)
         self._provenance = ProvenanceTracker(config, self._data, settings)
         self._data_reads: set[str] = set()
+        """The fields of the data's settings that the user's trainers have read."""
         self._factory = self._import(config.trainer, config) if config.trainer else built_in_factory(config)
-        if shared_data is not None:
+        if self._is_host:
             self._factory = self.bases.wrap(self._factory)
         import_algorithm(config, is_member=self._is_member)  # last: it may be in the trainer's module
         self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
@@ -126,7 +130,7 @@ class TrainerLoader:
     def state_folder(self, config: ClientConfig) -> Path | None:
         """Return the folder of a client, if this process has a state directory."""
         root = self._settings.state_dir
-        mandate = mandate_of(self._settings.site)
+        mandate = mandate_of(self._settings.site)  # the approved job, if a site's agent has started this member
         job = state_name(mandate.analysis.config) if mandate else config.job_uid
         return _client_folder(root, job, config.index) if root else None
 
@@ -144,11 +148,12 @@ class TrainerLoader:
         """
         set_identity(os.environ, config)
         loaded = self._loaded(config, self.context(config), create, columns, step)
-        if config.baseline and (config.trainer or config.model.exclude):  # our trainers keep nothing else
+        may_have_state = config.trainer or config.model.exclude  # built-in trainers keep only personal layers
+        if config.baseline and may_have_state:
             loaded.load_twin = partial(self._load_twin, config)
-        if self._shared_data is None and config.role is not Role.SERVER:
-            loaded.meaning.announced(loaded.trainer)  # now, since reading a large base would hold up a request
-        self._provenance.settle()
+        if not self._is_host and config.role is not Role.SERVER:
+            loaded.meaning.announced(loaded.trainer)  # hashes the base here, where it holds up no request
+        self._provenance.settle()  # hashes the data files, which the constructor may have downloaded
         return loaded
 
     def construct(self, index: int, context: ClientContext) -> Trainer:
@@ -171,9 +176,10 @@ class TrainerLoader:
         columns: tuple[str, ...] | None,
         step: Step | None,
     ) -> Loaded:
+        """Assemble a client's job: the keeper of its state, and the function that creates its trainers."""
         if columns and context.column_order:
             context.column_order.adopt(columns)
-        store: Store = {}
+        store: Store = {}  # of the personal layers
         if context.state_folder is not None and config.role is Role.TRAINER:
             store = Folder(context.state_folder)
         keeper = StateKeeper(config.index, self.profile, self._state_settings(config, context, store))
@@ -191,14 +197,17 @@ class TrainerLoader:
 
     def _import(self, reference: str, config: ClientConfig) -> TrainerFactory:
         """Import a user's trainer, and note which generators its module seeds and which identity it reads."""
-        first = self.profile.first_states
-        with first.importing(), identity_reads() as reads:
+        first_states = self.profile.first_states
+        with first_states.importing(), identity_reads() as reads:
             factory = load_trainer(reference, config.trainer_path)
-        module = sys.modules.get(reference.partition(":")[0])
+        module_name, _, _ = reference.partition(":")
+        module = sys.modules.get(module_name)
         if isinstance(module, ModuleType):
-            first.after_import, reads = _IMPORTS.setdefault(module, (first.after_import, reads))
+            # If an earlier job has imported the module, nothing has run above, and that job's record counts.
+            first_states.after_import, reads = _IMPORTS.setdefault(module, (first_states.after_import, reads))
         self.hosting_problem = hosting_problem(reference, reads)
-        if self.hosting_problem and (config.hosts or 1) > 1:
+        client_count = config.hosts or 1
+        if self.hosting_problem and client_count > 1:
             raise TrainerError(f"{self.hosting_problem}; or set clientsPerPod: 1")
         for name, value in reads.items():
             if os.environ[name] != value:
@@ -210,16 +219,15 @@ class TrainerLoader:
 
     def _state_settings(self, config: ClientConfig, context: ClientContext, layers: Store) -> StateSettings:
         folder = context.state_folder
-        is_host = self._shared_data is not None
         is_durable = folder is not None and os.environ.get(TEMPORARY_STATE_VARIABLE) != "1"
-        if not (is_durable or is_host):  # no other process would read the files, and they could fill the pod's space
-            folder = None
+        if not (is_durable or self._is_host):
+            folder = None  # no other process would read the files, and they could fill the pod's space
         if folder and config.role is not Role.TRAINER:
-            folder = folder.with_name("evaluator")  # its index is that of a client
+            folder = folder.with_name("evaluator")  # it would otherwise share the folder of the client with its index
         return StateSettings(
             folder=folder,
             is_durable=is_durable,
-            is_dropped=is_host and folder is not None,
+            is_dropped=self._is_host and folder is not None,
             is_declared=self._declares_state,
             layers=layers if config.model.exclude else None,
             is_private=self._is_private,
@@ -230,7 +238,7 @@ class TrainerLoader:
         """Return a new context of a client."""
         settings = self._settings
         data = self._data
-        if data.partition is not config.data.partition:
+        if data.partition is not config.data.partition:  # the clients of a host have different parts of the same data
             data = data.model_copy(update={"partition": config.data.partition})
         return ClientContext(
             index=config.index,
@@ -256,7 +264,9 @@ class TrainerLoader:
     ) -> Trainer:
         """Create the trainer; for data that need a survey, the wrapper that will create it afterwards."""
         if self._served_preparation(config) is None:
-            with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
+            # The constructor raises this if it asks for a table, images or texts. The name of the data would not
+            # tell, since a custom trainer may read its own files under any name.
+            with suppress(NotSurveyedError):
                 trainer = make_for(context)
                 if not config.traits.trains:
                     name = config.site_algorithm.name
@@ -267,7 +277,7 @@ class TrainerLoader:
     def _make_table(
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> TableTrainer:
-        if context.disclosure is None:
+        if context.disclosure is None:  # the site's policy has no rules for statistics, and so allows none
             what = f"the data set {config.data.name}" if config.data.name in (IMAGES, TEXTS) else "a table"
             raise RefusedError(
                 f"statistics: {what} needs a survey; allow it with `statistics: {{}}` in the site's policy"
@@ -283,11 +293,14 @@ class TrainerLoader:
     def _has_images_or_texts(self, config: ClientConfig) -> bool:
         preparation = self._served_preparation(config)
         if preparation is not None:
-            return bool(preparation.design.data_set)
+            return bool(preparation.design.data_set)  # a table's design names none
         return config.data.name in (IMAGES, TEXTS)
 
     def _served_preparation(self, config: ClientConfig) -> Preparation | None:
-        """Return the preparation in a model server's file. Its job may know the data by a member's name only."""
+        """Return the preparation in a model server's file; ``None`` for other roles.
+
+        Only the file tells the kind of data, since the job may call them by a name from the sites' policies.
+        """
         if config.role is Role.SERVER and self._model is not None:
             return self._model.preparation
         return None
@@ -304,9 +317,10 @@ class TrainerLoader:
         with meaning.watching_new(trainer, evaluates=reads_held_out):
             if config.role is Role.TRAINER:
                 announced_examples(trainer)
-        if config.role is Role.EVALUATOR and config.data.name in SURVEYED and context.dataset is None:
+        awaits_survey = config.data.name in SURVEYED and context.dataset is None
+        if config.role is Role.EVALUATOR and awaits_survey:
             with suppress(TrainerError):
-                announced_examples(trainer)  # a TorchTrainer asks for its data only now
+                announced_examples(trainer)  # a TorchTrainer asks for its data only here, and raises NotSurveyedError
         return trainer
 
 

@@ -54,6 +54,7 @@ class MeaningTracker:
     def __init__(self, *, hides_names: bool) -> None:
         self._hides_names = hides_names
         self._base: Meaning | None = None
+        """The signature of the current trainer's base, once it has been read."""
         self._known: Classes = {}
         """All classes that its data sets have shown."""
         self._is_from_dataset = False
@@ -61,37 +62,39 @@ class MeaningTracker:
         self._is_inferred = False
         """True if the trainer's code may change the labels, so that a conflict is only a warning."""
         self._has_conflict = False
+        """True if numberings have contradicted each other while `_is_inferred`."""
         self._announced: Classes | None = None
         """The classes that the trainer has shown before its first step."""
-        self._conflict: ClassesError | None = None
+        self._pending_error: ClassesError | None = None
+        """A contradiction that a new trainer has shown, and that its first step raises."""
 
     @contextmanager
     def watching_new(self, trainer: Any, *, evaluates: bool) -> Iterator[None]:
         """Note the loaders that a new trainer creates in the block. ``evaluates`` also asks for its held-out one."""
         self._base = None
         self._announced = None
-        self._conflict = None
+        self._pending_error = None
         with watching_loaders("__init__") as datasets:
             yield
             if evaluates:
                 _ask_for_held_out(trainer)
         try:
             self._announced = self._classes(trainer, datasets)
-        except ClassesError as error:  # a step raises it, since a program that does not start would only be replaced
-            self._conflict = error
+        except ClassesError as error:  # raised at the start, it would only make the operator replace the client
+            self._pending_error = error
 
     def announced(self, trainer: Any) -> Meaning | None:
         """Return the signature before the first step. The first call for a trainer reads its whole base."""
         return self._signature(trainer, self._announced)
 
     def observed(self, trainer: Any, step: Callable[[], Result]) -> tuple[Result, Meaning | None]:
-        """Run a training or an evaluation, and return its result with the meaning that it had.
+        """Run a training or an evaluation, and return its result with the signature of its classes and base.
 
         Raises:
             ClassesError: Its data sets contradict each other, or those of an earlier step.
         """
-        if self._conflict is not None:
-            raise self._conflict
+        if self._pending_error is not None:
+            raise self._pending_error
         self._read_base(trainer)  # first, since an evaluation may merge an adapter into it
         with watching_loaders("__iter__") as datasets:
             result = step()
@@ -113,14 +116,18 @@ class MeaningTracker:
         return self._base
 
     def _classes(self, trainer: Any, datasets: Sequence[Any]) -> Classes:
-        """Return the classes of one step. A declared numbering counts alone, unless it is that of a data set."""
+        """Return the classes of one step, from the data sets that it has used.
+
+        A ``class_to_idx`` of the trainer overrides them. One that is merely taken from a data set, as in
+        ``self.class_to_idx = folder.class_to_idx``, counts only if the step has shown no numbering.
+        """
         loaders: list[list[Classes]] = []
         dataset_mappings = []
         for dataset in datasets:
             if parts := classes_in(dataset):
                 dataset_mappings += [mapping for mapping, _ in parts]
                 loaders.append([numbering for _, numbering in parts])
-        numberings = _labelled(loaders)
+        numberings = _related_numberings(loaders)
 
         inner = _inner(trainer)
         trainer_mapping = getattr(inner, "class_to_idx", None)
@@ -145,7 +152,7 @@ class MeaningTracker:
         """Add a numbering to the known classes; raise `ClassesError` if it surely contradicts them."""
         if classes.items() <= self._known.items():
             return
-        number = clash(_pairs(self._known), _pairs(classes))
+        number = clash(_pairs(self._known), _pairs(classes))  # a class number on which the two disagree
         if number is not None:
             if not self._has_conflict:
                 _log.warning("one data set has the classes %s, another %s", _listed(self._known), _listed(classes))
@@ -164,7 +171,7 @@ def check_adapter(trainer: Any) -> None:
     """Raise `TrainerError` if a trainer's adapter would not fit its base outside the job."""
     inner = _inner(trainer)
     if is_torch_trainer(inner) and "peft" in sys.modules:
-        states = current_states()
+        states = current_states()  # the check must not change the global random numbers
         try:
             import_module("fedjob_client.torch._adapter").check_loadable(inner)
         finally:
@@ -179,13 +186,17 @@ def _base_signature(trainer: Any) -> Meaning:
     if isinstance(declared, str | int):
         return Meaning(base=hashed(str(declared), 32))
     if is_torch_trainer(trainer) and trainer.shared != "all":
+        # For each tensor, whether it is shared, personal or frozen.
         roles = trainer._fedjob_fates  # noqa: SLF001 - our own
         return Meaning(frozen=_frozen_tensors().sketch_of(trainer.model, roles))
     return Meaning()
 
 
-def _labelled(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
-    """Return the numberings of a step, without loaders of unrelated data such as a folder ``unlabelled``."""
+def _related_numberings(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
+    """Return the numberings of the loaders that share a class name with the one that has the most classes.
+
+    This leaves out unrelated data, such as a loader whose only folder is ``unlabelled``.
+    """
     names_by_loader = [set[str]().union(*numberings) for numberings in loaders]
     main_names = max(names_by_loader, key=len, default=set())
     related: list[Classes] = []
@@ -196,7 +207,7 @@ def _labelled(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
 
 
 def _uses_labels(trainer: Any) -> bool:
-    """Return whether a batch's labels surely reach the loss as they are."""
+    """Return whether a batch's labels surely reach the loss as they are: no method on their way is overridden."""
     if not is_torch_trainer(trainer):
         return False
     base = torch_trainer_class()
@@ -219,11 +230,14 @@ def _ask_for_held_out(trainer: Any) -> None:
 def _has_personal_classes(trainer: Any) -> bool:
     """Return whether the output layer stays at the client, which may then number its classes as it likes."""
     inner = _inner(trainer)
-    return is_torch_trainer(inner) and _frozen_tensors().has_personal_output(inner.model, inner._fedjob_fates)  # noqa: SLF001 - our own
+    if not is_torch_trainer(inner):
+        return False
+    roles = inner._fedjob_fates  # noqa: SLF001 - our own
+    return bool(_frozen_tensors().has_personal_output(inner.model, roles))
 
 
 def _inner(trainer: Any) -> Any:
-    """Return the user's trainer; ``None`` before the survey."""
+    """Return the user's trainer; ``None`` while it waits for the job's survey of the sites' data."""
     return inner_trainer(trainer) if is_prepared(trainer) else None
 
 

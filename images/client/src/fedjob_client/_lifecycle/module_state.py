@@ -20,6 +20,7 @@ def digests_of(modules: Iterable[ModuleType]) -> dict[str, object]:
             values[f"{module.__name__}.{name}"] = value
             if isinstance(value, type) and value.__module__ == module.__name__:
                 values |= {f"{module.__name__}.{name}.{key}": item for key, item in vars(value).items()}
+    # Leave out Python's own bookkeeping: names such as __builtins__, and the caches of abstract classes.
     values = {name: value for name, value in values.items() if not name.endswith(("__", "._abc_impl"))}
-    snapshot = Snapshot(Attributes(values=values, named={}), lambda _name, _position, _item: False)
+    snapshot = Snapshot(Attributes(values=values, named={}), is_shared=lambda _name, _position, _item: False)
     return snapshot.digests()

@@ -5,6 +5,9 @@ the changed attributes are stored. These may refer to objects that a new trainer
 the module's parameters. Such an object is stored as a `Reference`, so that the restored optimizer steps the new
 trainer's parameters and not copies of the old ones.
 
+A `Snapshot` has a hash of each attribute, with the objects that it refers to in a fixed order (``prints``). Its
+``leaves`` are the objects that are hashed whole, such as arrays. ``named`` are the trainer, its layers and its tensors.
+
 Stored pickles name this module and its functions `_config`, `_secret_config`, `_secret_generator`, `_set_gradient` and
 `_tensor`. Do not move or rename them.
 """
@@ -31,7 +34,7 @@ from fedjob_client.randomness import _scrambled, privacy_source
 from fedjob_client.trainer import TrainConfig
 
 LARGE_BYTES: Final = 1 << 16
-"""Size from which an array is worth not being copied or held."""
+"""The size from which an array is too large to be stored once for each client, or to be left as garbage."""
 
 Reference: TypeAlias = str | tuple[str, int, str]
 """The name of an object; or an attribute, a position among its objects, and the type there."""
@@ -49,7 +52,7 @@ def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
     """Pickle the result of ``state_dict``; raise `TrainerError` or `StateTooLargeError`."""
     stream = _Stream(max_bytes)
     try:
-        _StatePickler(stream, {}).dump(state)
+        _StatePickler(stream, references={}).dump(state)
     except (StateTooLargeError, MemoryError):
         raise
     except Exception as error:
@@ -62,7 +65,7 @@ def loads(data: bytes) -> Any:
     """Undo `dumps`."""
     unpickler = pickle.Unpickler(io.BytesIO(data))  # noqa: S301 - written by this client, never received
     state = unpickler.load()
-    upgrade_objects(_created_by(unpickler))
+    upgrade_objects(_created_by(unpickler))  # an earlier release may have stored them
     return state
 
 
@@ -126,7 +129,10 @@ def _created_by(unpickler: pickle.Unpickler) -> Iterable[Any]:
 
 
 def _references(fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str]) -> dict[int, Reference]:
-    """Name the objects of unchanged attributes, and the unchanged leaves of the others, such as a loader's data."""
+    """Return a reference for each object that a new trainer has again, by the object's identity.
+
+    These are all objects of unchanged attributes, and the unchanged leaves of the others, such as a loader's data.
+    """
     references: dict[int, Reference] = {}
     for name, before in fresh.prints.items():
         if name in now.prints and name not in changed:
@@ -184,10 +190,11 @@ def _overlap_error(stored: str, other: str) -> NotStorableError:
 
 
 def _span(item: Any) -> tuple[int, int]:
+    """Return the first address of an array or a tensor, and the one after its last byte."""
     if isinstance(item, np.ndarray):
         return byte_bounds(item)
-    last = sum((size - 1) * stride for size, stride in zip(item.shape, item.stride(), strict=True))
-    return item.data_ptr(), item.data_ptr() + (last + 1) * item.element_size()
+    last_offset = sum((size - 1) * stride for size, stride in zip(item.shape, item.stride(), strict=True))
+    return item.data_ptr(), item.data_ptr() + (last_offset + 1) * item.element_size()
 
 
 def _config(values: dict[str, Any]) -> TrainConfig:
@@ -199,9 +206,10 @@ def _set_gradient(parameter: Any, gradient: Any) -> None:
 
 
 def _is_plain(tensor: Any) -> bool:
-    """Return whether a tensor is no more than an array. PyTorch's own pickling calls ``torch.save`` for each one."""
-    is_bare = not (tensor.requires_grad or tensor.is_neg() or vars(tensor))
-    return bool(is_bare and tensor.is_cpu and tensor.is_contiguous() and tensor.dtype is sys.modules["torch"].float32)
+    """Return whether a tensor can be stored as a NumPy array, which saves PyTorch's slow call of ``torch.save``."""
+    if tensor.requires_grad or tensor.is_neg() or vars(tensor):  # an array would lose these flags and attributes
+        return False
+    return bool(tensor.is_cpu and tensor.is_contiguous() and tensor.dtype is sys.modules["torch"].float32)
 
 
 def _tensor(content: Any, strides: tuple[int, ...]) -> Any:
@@ -219,7 +227,10 @@ def _secret_generator(device: Any) -> Any:
 
 
 def _without_secret(item: Any) -> Any:
-    """Return how to pickle a source of noise so that it starts anew: its state would reveal the noise so far."""
+    """Return how to pickle a random generator or a seed so that it starts anew; ``None`` for other objects.
+
+    If a trainer adds noise for privacy, a stored state would let a reader of the file compute that noise.
+    """
     if isinstance(item, TrainConfig):
         return _secret_config, (without_callbacks(item) | {"seed": 0},)
     if isinstance(item, random.Random | np.random.RandomState | np.random.BitGenerator | np.random.SeedSequence):
@@ -258,7 +269,7 @@ class _StatePickler(pickle.Pickler):
         self._adds_noise = privacy_source() is not None
         self.arrays: dict[int, Any] = {}
         self._contents: dict[int, Any] = {}
-        """The tensors as which parameters are pickled. They share their memory, but are no second view of it."""
+        """The inner arrays as which parameters and tensors are pickled. In `arrays`, they would look like views."""
 
     @override
     def persistent_id(self, obj: Any) -> Reference | None:
@@ -283,7 +294,8 @@ class _StatePickler(pickle.Pickler):
             rebuild, arguments = tensor.__reduce_ex__(pickle.HIGHEST_PROTOCOL)
             content = arguments[0]
             self._contents[id(content)] = content
-            return rebuild, arguments, tensor.grad, None, None, _set_gradient  # PyTorch would drop the gradient
+            # PyTorch would drop the gradient. The tuple is pickle's: the state, no list or dict items, and its setter.
+            return rebuild, arguments, tensor.grad, None, None, _set_gradient
         if _is_plain(tensor):
             content = tensor.numpy()
             self._contents[id(content)] = content

@@ -26,6 +26,7 @@ from fedjob_client._lifecycle.pickling import LARGE_BYTES
 MAX_GARBAGE_BYTES: Final = 32 << 20
 """The bytes of dropped trainers' arrays that may wait for Python's next search for reference cycles."""
 CACHED_FUNCTION: Final = type(functools.cache(len))
+"""The type of a function under `functools.cache`, which has no public name."""
 WITHOUT_DATA: Final = (ModuleType, type, FunctionType, FrameType, logging.Logger)
 """Objects through which nearly everything in a process can be reached."""
 
@@ -40,6 +41,7 @@ class TrainerProfile:
 
     def __init__(self, secret: bytes | None = None, modules: Callable[[], Iterable[ModuleType]] = tuple) -> None:
         self.first_states = FirstStates(secret)
+        """Sets the global random generators before each constructor."""
         self.keeps_nothing = False
         """True if the trainer is one of ours, whose attributes need no inspection."""
         self.unstable: frozenset[str] | None = None
@@ -50,6 +52,7 @@ class TrainerProfile:
         """The fingerprints of the trainer that a host has cached, which spare its next client from taking them."""
         self._modules = modules
         self._globals: dict[int, Any] = {}
+        """The values of the user's globals and class attributes, by identity."""
         self._earlier: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
         """The objects of earlier trainers that are still alive, by identity."""
         self._dropped: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
@@ -61,7 +64,7 @@ class TrainerProfile:
         return id(item) in self._globals or self._earlier.get(id(item)) is item
 
     def remember(self, objects: Iterable[Any]) -> None:
-        """Note objects of a trainer that is about to be dropped."""
+        """Note objects without keeping them alive. One that turns up in a later trainer `is_shared`."""
         for item in objects:
             with suppress(TypeError):  # lists and dicts have no weak references
                 self._earlier[id(item)] = item
@@ -86,14 +89,18 @@ class TrainerProfile:
         return Snapshot(attributes_of(trainer), lambda _name, _position, item: self.is_shared(item))
 
     def study(self, trainer: Any) -> Snapshot:
-        """Note the objects of a trainer that is about to be dropped, and return its fingerprints without them."""
+        """Note the objects of a trainer that is about to be dropped, and return the hashes of its attributes.
+
+        The result refers to none of those objects, so it does not keep the trainer in memory.
+        """
         self.find_globals(trainer)
         snapshot = self.snapshot(trainer)
         self.watch(snapshot)
         for fingerprint in snapshot.prints.values():
             self.remember(fingerprint.objects)
             fingerprint.objects.clear()
-        snapshot.attributes = replace(snapshot.attributes, values=dict.fromkeys(snapshot.attributes.values), named={})
+        names_only = dict.fromkeys(snapshot.attributes.values)
+        snapshot.attributes = replace(snapshot.attributes, values=names_only, named={})
         return snapshot
 
     def watch(self, snapshot: Snapshot) -> None:

@@ -57,12 +57,13 @@ class ProvenanceTracker:
         self._is_member = bool(settings.server_urls)
         self._is_private = bool(config.privacy and config.privacy.differential)
         self._roots = _data_paths(data) if config.role is Role.TRAINER else []
-        # A trainer may download its data, or fill a folder with caches, while it is created.
+        # Existing files are hashed at once. Anything else waits for `settle`, because a trainer may download its
+        # data, or fill a folder with caches, while it is created.
         self._files = DataFiles(self._roots) if all(map(os.path.isfile, self._roots)) else None
         self._is_settled = False
         self._has_changed = False
         self._round = 0
-        extend_path(config.trainer_path)
+        extend_path(config.trainer_path)  # of Python's imports, so that the job's modules are found
         self.told = Provenance(
             trainer_fingerprint=self._trainer_fingerprint(), algorithm_fingerprint=self._algorithm_fingerprint()
         )
@@ -123,11 +124,12 @@ class ProvenanceTracker:
         folders = code_folders(self._config.trainer_path)
         digests, stale = read_sources(modules, folders)
         if stale and self._is_member:
-            program = "site's agent" if mandate_of(self._settings.site) else "client"
+            is_started_by_agent = mandate_of(self._settings.site) is not None
+            program = "site's agent" if is_started_by_agent else "client"
             raise RefusedError(f"the code of {name} has changed since this client imported it; restart the {program}")
         if not digests:
             return None
-        fingerprint = _fingerprint(name.encode(), digest_of("code", digests).encode())
+        fingerprint = _fingerprint(scope=name.encode(), value=digest_of("code", digests).encode())
         listed = shortened([f"{module} {digest[:8]}" for module, digest in sorted(digests.items())], 50)
         _log.info("the code of %s is %s, from %s", name, fingerprint, listed)
         return fingerprint
@@ -138,22 +140,22 @@ class ProvenanceTracker:
         if self._is_member:  # unlike a manifest, a policy can change during the job
             digest = sha256(digest + pformat(_reading_rules(config)).encode()).digest()
         owner = "member" if self._is_member else f"client-{config.index}"
-        if self._is_private:  # whether a row was corrected is a fact about that row
+        if self._is_private:  # a changed fingerprint would reveal that a row was corrected, so compare locally
             first_digest = self._first_stored(f"{owner}-job-{config.job_uid}", digest)
             if first_digest not in (None, digest):
                 self._note_change()
             return None
         secret = self._first_stored(f"{owner}.key", secrets.token_bytes(32))
         if not secret and not self._is_member and self._settings.token:
-            # A pod's token is that of its replacements too, and aggregators do not have it.
+            # Without a lasting folder, use the pod's token: its replacements get the same, and aggregators lack it.
             secret = self._settings.token.encode()
         if not secret:
             return None
         key = hmac.digest(secret, f"fedjob/data/{config.job_uid}".encode(), "sha256")
-        return _fingerprint(key, hmac.digest(key, digest, "sha256"))
+        return _fingerprint(scope=key, value=hmac.digest(key, digest, "sha256"))
 
     def _first_stored(self, name: str, first: bytes) -> bytes | None:
-        """Return the first value that was stored under a name; ``None`` without a folder that lasts."""
+        """Store ``first`` unless the name has a value, and return the stored one; ``None`` without a lasting folder."""
         if self._settings.state_dir is None or os.environ.get(TEMPORARY_STATE_VARIABLE) == "1":
             return None
         file = self._settings.state_dir / FOLDER / name
@@ -170,7 +172,11 @@ def _data_paths(data: DataConfig) -> list[Path]:
 
 
 def _reading_rules(config: ClientConfig) -> dict[str, object]:
-    """Return the settings by which a member reads its file; of an offer, only those of the columns in use."""
+    """Return the settings by which a member reads its file.
+
+    If its policy lists the columns that jobs may use (an *offer*), only the rules of this job's columns count. So a
+    site can offer a further column without changing the fingerprint.
+    """
     rules = {name: value for name, value in config.data.parameters.items() if name not in TEST_PATHS}
     offer = offer_of(config.data)
     if not (offer and offer.strict and offer.strict.offered):
@@ -178,9 +184,9 @@ def _reading_rules(config: ClientConfig) -> dict[str, object]:
     may_use = column_filter(config)
     may_use_all = not names_outcome(config)
     is_category = {}
-    for key, terms in offer.strict.offered.items():
-        if may_use_all or may_use(key):
-            is_category[key] = terms.kind is Kind.CATEGORY
+    for column_key, terms in offer.strict.offered.items():
+        if may_use_all or may_use(column_key):
+            is_category[column_key] = terms.kind is Kind.CATEGORY
     for name in ("recode", "reference"):
         by_column = rules.get(name) or {}
         rules[name] = {name_key(column): rule for column, rule in by_column.items() if name_key(column) in is_category}

@@ -10,7 +10,8 @@ from fedjob_protocol.aggregator_api import Notice, TrainingReport
 
 def with_state(report: TrainingReport, state: StateSummary) -> TrainingReport:
     """Add a client's state to the report of the training that has left it. Names and values stay at the client."""
-    if state.since is None:
+    has_state = state.since is not None
+    if not has_state:
         return report
     notices = report.notices or ()
     if not state.is_durable:

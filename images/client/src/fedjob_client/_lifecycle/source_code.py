@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from fedjob_protocol._packages import is_our_module
 
 MAX_MODULES: Final = 500
-_INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+_LIBRARY_FOLDERS: Final = frozenset({"site-packages", "dist-packages"})
 
 _IMPORTED: Final[dict[Path, str]] = {}
 """The digest that each file had before it was imported. Like `sys.modules`, this outlasts a member's job."""
@@ -46,12 +46,12 @@ def top_level_name(module: str) -> str:
 
 
 def read_sources(entries: Iterable[str], folders: Sequence[Path] = ()) -> Sources:
-    """Hash some modules, and all that they import from their package, from beside it, or from ``folders``."""
+    """Hash the modules named in ``entries``, and all that they import from their package, beside it or ``folders``."""
     pending = list(entries)
     homes = {top: _homes(top) for top in map(top_level_name, pending)}
     user_folders = list(folders)
     for entry_homes in homes.values():
-        user_folders += [home for home in entry_homes if home.name not in _INSTALLED]
+        user_folders += [home for home in entry_homes if home.name not in _LIBRARY_FOLDERS]
 
     sources = Sources(digests={}, stale=[])
     seen = {""}  # the parent of a top-level module
@@ -60,7 +60,7 @@ def read_sources(entries: Iterable[str], folders: Sequence[Path] = ()) -> Source
         if name in seen or is_our_module(name):
             continue
         seen.add(name)
-        parent = name.rpartition(".")[0]
+        parent, _, _ = name.rpartition(".")
         pending.append(parent)
         top = top_level_name(name)
         if top not in homes:
@@ -80,6 +80,7 @@ def read_sources(entries: Iterable[str], folders: Sequence[Path] = ()) -> Source
 
 
 def _is_stale(name: str) -> bool:
+    """Return whether a module's file has changed or vanished since this process imported it."""
     imported = getattr(sys.modules.get(name), "__file__", None)
     if not isinstance(imported, str):
         return False
@@ -125,7 +126,10 @@ def _read(name: str, folders: Iterable[Path]) -> tuple[Path | None, bytes]:
 
 @lru_cache(MAX_MODULES)
 def _imports(text: bytes, package: str) -> tuple[str, ...]:
-    """Return the names that may be modules. A mistake in the text is for the import to report."""
+    """Return the names that a source file imports: ``from a import b`` gives ``a.b``, which may be no module.
+
+    A file with a syntax error gives none. Its real import will report the error.
+    """
     try:
         with warnings.catch_warnings(action="ignore"):
             return tuple(_imported_names(ast.parse(text), package))
@@ -140,6 +144,6 @@ def _imported_names(node: ast.AST, package: str) -> Iterator[str]:
         with suppress(ImportError):
             module = resolve_name("." * node.level + (node.module or ""), package)
             yield from (f"{module}.{alias.name}" for alias in node.names)
-    elif not isinstance(node, ast.expr):
+    elif not isinstance(node, ast.expr):  # an expression cannot contain an import statement
         for child in ast.iter_child_nodes(node):
             yield from _imported_names(child, package)

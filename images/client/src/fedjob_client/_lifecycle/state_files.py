@@ -39,8 +39,10 @@ class Kept:
     values: bytes = b""
     """The pickled values of the changed attributes."""
     removed: list[str] = field(default_factory=list)
+    """The names of the attributes that the trainer has deleted."""
     shared: dict[str, list[int]] = field(default_factory=dict)
-    """The positions of the process's objects within each attribute. The references in `values` depend on them."""
+    """For each attribute, the positions among its objects of those that all clients share, such as a global data set.
+    `values` refers to objects by position, so a new trainer has to skip the same ones when it counts."""
     generators: dict[str, Any] = field(default_factory=dict)
     """The states of the global random generators that the trainer has drawn from."""
     is_explicit: bool = False
@@ -59,7 +61,8 @@ NOTHING: Final = Kept()
 
 def is_evaluation(step: Step) -> bool:
     """Return whether a step is the evaluation of a round's model."""
-    return step[1] > 0
+    _, phase = step
+    return phase > 0
 
 
 def is_training(step: Step | None) -> bool:
@@ -70,7 +73,7 @@ def is_training(step: Step | None) -> bool:
 class StateFiles:
     """One step's view of a client's folder. Raises `DataError` if a file cannot be read or written.
 
-    A file that was written under another ``job_digest`` counts as empty.
+    The ``job_digest`` identifies trainer, data and privacy settings. A file of another one counts as empty.
     """
 
     def __init__(self, folder: Path, step: Step, job_digest: str = "") -> None:
@@ -79,7 +82,7 @@ class StateFiles:
         self._job_digest = job_digest
         self._steps = self._list()
         self.is_late = is_evaluation(step) and any(other > step for other in self._steps)
-        """An evaluation that comes after the next training finds its state, and must not replace it."""
+        """True for an evaluation that runs after a later step. It gets the newest state, and must not replace it."""
         candidates = self._steps if self.is_late else {other for other in self._steps if other < step}
         self.previous = max(candidates, default=None)
         """The step that has left `kept`."""
@@ -96,7 +99,8 @@ class StateFiles:
 
     def leave(self, kept: Kept | None) -> Step | None:
         """End the step with a new state, or ``None`` for the one that it found; return the step that holds it."""
-        if kept is None or kept == vars(self).get("kept"):  # it is not read just to compare
+        already_read = vars(self).get("kept")  # the cached property; the file is not read just to compare
+        if kept is None or kept == already_read:
             self._remove(self._steps - {self.previous})
             return self.previous
         self._remove(self._steps - {self.previous, self._step})  # first, to make room
@@ -128,15 +132,17 @@ class StateFiles:
             data = memoryview(file.read_bytes())
         except OSError as error:
             raise DataError(f"cannot read the trainer's state from {file}: {error}") from error
-        if xxhash.xxh3_128_digest(data[CHECKSUM_BYTES:]) != data[:CHECKSUM_BYTES]:
+        checksum = data[:CHECKSUM_BYTES]
+        payload = data[CHECKSUM_BYTES:]
+        if xxhash.xxh3_128_digest(payload) != checksum:
             raise DataError(f"the trainer's state in {file} is damaged; restore it, or {REMEDY}")
-        content = pickle.loads(data[CHECKSUM_BYTES:])  # noqa: S301 - written by this client, never received
+        content = pickle.loads(payload)  # noqa: S301 - written by this client, never received
         job_digest = content.pop("job_digest", "")
         return Kept(**content) if job_digest == self._job_digest else NOTHING
 
     def _write(self, kept: Kept) -> None:
         content = {item.name: getattr(kept, item.name) for item in fields(kept)} | {"job_digest": self._job_digest}
-        parts: list[bytes] = []  # the values are not copied
+        parts: list[bytes] = []  # pickle hands over large values as they are, whereas `dumps` would copy them
         pickle.dump(content, SimpleNamespace(write=parts.append), pickle.HIGHEST_PROTOCOL)
         checksum = xxhash.xxh3_128()
         for part in parts:
@@ -155,7 +161,8 @@ class StateFiles:
             raise DataError(f"cannot delete an old state of the trainer in {self._folder}: {error}") from error
 
     def _file(self, step: Step) -> Path:
-        return self._folder / f"trainer-{step[0]}-{step[1]}.state"
+        round_number, phase = step
+        return self._folder / f"trainer-{round_number}-{phase}.state"
 
 
 class StatesInMemory(StateFiles):

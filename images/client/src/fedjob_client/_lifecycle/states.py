@@ -4,6 +4,10 @@ The state is whatever a trainer carries from round to round. There is a class fo
 for our trainers, which have none; `ExplicitState` for a trainer with a ``state_dict``; and `InferredState`, which
 compares all attributes with their *fresh* values, those after the constructor. The client's `StateKeeper` chooses one,
 and writes the captured `Kept` to a file.
+
+A `Snapshot` has a hash of each attribute. The `TrainerProfile` knows which objects are *shared* by all clients of the
+process, and so are not stored, and which attributes are *unstable*: different after each constructor, and always
+stored. A *host* is a process with many clients, which drops each trainer after one call.
 """
 
 from collections.abc import Mapping
@@ -43,7 +47,10 @@ class TrainerState:
         return NOTHING
 
     def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:  # noqa: ARG002 - for subclasses
-        """Return a used trainer to a stored state; return false if that takes a new trainer."""
+        """Return a used trainer to a stored state; return false if that takes a new trainer.
+
+        ``is_last_capture`` says that ``kept`` is the result of the latest `capture`.
+        """
         return True
 
     def lasting_snapshot(self) -> Snapshot | None:
@@ -108,14 +115,16 @@ class InferredState(TrainerState):
         profile = self._profile
         if kept.is_explicit:
             raise TypeError("it was stored by a Stateful trainer")
-        cached = profile.unchanged
+        cached = profile.unchanged  # the snapshot of a trainer that a host has kept for its next client
         profile.unchanged = None
-        if cached is not None and cached.attributes.named["self"] is self._trainer and not kept.has_values:
-            self._fresh = cached  # a host has reused this trainer
-            return
+        if cached is not None:
+            is_reused = cached.attributes.named["self"] is self._trainer
+            if is_reused and not kept.has_values:
+                self._fresh = cached
+                return
         if not self._is_dropped:
             profile.find_globals(self._trainer)
-        renamed = renamed_since(kept, self._trainer)
+        renamed = renamed_since(kept, self._trainer)  # an earlier release may have stored other names
         kept = with_current_names(kept, renamed)
 
         def is_shared(name: str, position: int, item: Any) -> bool:
@@ -126,7 +135,7 @@ class InferredState(TrainerState):
 
         fresh = Snapshot(attributes_of(self._trainer), is_shared)
         self._fresh = fresh
-        profile.watch(fresh)
+        profile.watch(fresh)  # so that its large arrays are freed in time
         if kept.has_values:
             values = unpickled(kept.values, kept.changed, fresh, renamed)
             put_back(self._trainer, fresh.attributes, values, kept.removed)
@@ -147,7 +156,7 @@ class InferredState(TrainerState):
         profile.watch(now)
         values, arrays = pickled(fresh, now, kept.changed, profile.unstable or (), profile.is_shared, max_bytes)
         if self._is_dropped:
-            profile.remember(arrays)
+            profile.remember(arrays)  # if one turns up in a later trainer, it is shared
         self._verify(values, kept.changed)
         shared = {name: fingerprint.shared for name, fingerprint in fresh.prints.items()}
         return replace(kept, values=values, shared=shared)
@@ -165,7 +174,8 @@ class InferredState(TrainerState):
 
     @override
     def lasting_snapshot(self) -> Snapshot | None:
-        # A call may replace an object with an equal one, and stored states refer to objects by their identity.
+        # A call may replace an object with an equal one, which a snapshot would not recognise. So only a snapshot
+        # of plain values can be used again.
         return None if self._fresh.objects() else self._fresh
 
     def _snapshot(self) -> Snapshot:
@@ -194,7 +204,7 @@ class InferredState(TrainerState):
         return is_new_data and isinstance(getattr(type(self._trainer), name, None), cached_property)
 
     def _verify(self, values: bytes, names: list[str]) -> None:
-        """Read the first state back, while the trainer can still stay in memory instead."""
+        """Test that the first state can be read back. If not, the trainer is still there and can stay in memory."""
         if not self._is_verified and len(values) <= MAX_VERIFIED_BYTES:
             try:
                 unpickled(values, names, self._fresh)

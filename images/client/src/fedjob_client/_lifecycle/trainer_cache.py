@@ -32,7 +32,8 @@ def has_own_code(trainer: Any) -> bool:
     """Return whether a `TorchTrainer` has its own loop, or own code that may have changed the data that it holds."""
     base = torch_trainer_class()
     methods = list(_LOOP_METHODS)
-    if "data" in vars(trainer):
+    has_read_data = "data" in vars(trainer)  # a cached property
+    if has_read_data:
         methods += _DATA_METHODS
     return any(getattr(type(trainer), name) is not getattr(base, name) for name in methods)
 
@@ -40,7 +41,7 @@ def has_own_code(trainer: Any) -> bool:
 class TrainerCache:
     """A trainer that has kept nothing of its trainings.
 
-    A client gets the cached one only if its own, or the `BlankTrainer` in its place, had the same fingerprint.
+    A client gets the cached one only if its own trainer is known to have the same fingerprint.
 
     Args:
         is_shared: Tells the objects that belong to the process.
@@ -89,7 +90,7 @@ class TrainerCache:
         if in_use is None or not is_unchanged:
             return False
         fingerprint, trainer = in_use
-        vars(trainer).pop("data", None)
+        vars(trainer).pop("data", None)  # the next client reads its own examples
         for parameter in layer_parameters(trainer.model):  # zero_grad takes three times as long
             parameter.grad = None
         self._trainers = {fingerprint: trainer}
@@ -97,7 +98,7 @@ class TrainerCache:
 
     def fingerprint_of(self, trainer: Any) -> bytes | None:
         """Return a digest of all that a training depends on besides the context; ``None`` if that is not known."""
-        if not is_torch_trainer(trainer) or trainer.shared != "all":
+        if not is_torch_trainer(trainer) or trainer.shared != "all":  # unshared tensors would pass to the next client
             return None
         if isinstance(trainer, Stateful):  # nothing tells whether its other attributes have changed
             return None
@@ -107,6 +108,7 @@ class TrainerCache:
         tensors = trainer.model.state_dict(keep_vars=True)
         if any(map(_has_layer_hooks, layers)) or any(map(has_tensor_hooks, tensors.values())):
             return None
+        # The round's model has to overwrite every tensor, since their values are not part of the fingerprint.
         if not trainer._fedjob_is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
             return None
         snapshot = self.snapshot_without_data(trainer)
@@ -124,11 +126,11 @@ class TrainerCache:
 
 
 def _has_layer_hooks(layer: Any) -> bool:
-    return any(map(vars(layer).get, HOOKS))
+    return any(vars(layer).get(name) for name in HOOKS)
 
 
 def _layouts(tensors: dict[str, Any]) -> list[object]:
-    """Describe tensors without their values. Tied tensors have the same first name."""
+    """Describe tensors without their values. To show ties, each also has the name under which it first appears."""
     first_names: dict[int, str] = {}
     layouts: list[object] = []
     for name, tensor in tensors.items():

@@ -8,6 +8,7 @@ Pooling halves it, and ignores an odd last row or column. Relu after the pooling
 Parameters, float32: ``w1`` (k, k, channels of the image, c1), ``b1`` (c1,), ``w2`` (k, k, c1, c2), ``b2`` (c2,),
 ``w3`` (height/4 · width/4 · c2, hidden), ``b3``, ``w4`` (hidden, classes), ``b4``, initialised as in
 `fedjob_client._models.mlp`. Convolutions are matrix products of patches, ``(n, height, width, k · k · channels)``.
+A ``delta`` is the derivative of the loss with respect to a layer's outputs.
 """
 
 from collections.abc import Iterator
@@ -73,14 +74,14 @@ class Cnn(Network):
     @override
     def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:
         height, width, channels = _image(example)
-        first, second = self.settings.channels
+        first_channels, second_channels = self.settings.channels
         side = self.settings.kernel_size
         hidden = self.settings.hidden_size
         return layer_shapes(
             [
-                (side, side, channels, first),
-                (side, side, first, second),
-                ((height // 4) * (width // 4) * second, hidden),
+                (side, side, channels, first_channels),
+                (side, side, first_channels, second_channels),
+                ((height // 4) * (width // 4) * second_channels, hidden),
                 (hidden, known_classes(classes)),
             ]
         )
@@ -88,23 +89,26 @@ class Cnn(Network):
     @override
     def shape_error(self, params: Params, shape: tuple[int, ...]) -> str | None:
         height, width, channels = _image(shape)
-        shapes = {name: params[name].shape if name in params else () for name in ("w1", "w2", "w3")}
-        first, second, third = shapes.values()
-        is_cnn = len(first) == len(second) == 4 and len(third) == 2
-        if is_cnn and first[2] == channels and third[0] == (height // 4) * (width // 4) * second[3]:
-            return None
+        shapes: Shapes = {name: params[name].shape if name in params else () for name in ("w1", "w2", "w3")}
+        if len(shapes["w1"]) == 4 and len(shapes["w2"]) == 4 and len(shapes["w3"]) == 2:
+            _, _, model_channels, _ = shapes["w1"]
+            _, _, _, second_channels = shapes["w2"]
+            hidden_inputs, _ = shapes["w3"]
+            if model_channels == channels and hidden_inputs == (height // 4) * (width // 4) * second_channels:
+                return None
         return f"are images of {height} x {width} x {channels} (height, width, channels), the model has {shapes}"
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
         loss = 0.0
         correct = 0
-        part = out
+        part = out  # the first block writes to `out`; later ones write to a buffer, which is then added
         for block in self._blocks(len(y)):
             sums = self._gradient(params, x[block], y[block], part, len(y))
             loss += sums.loss
             correct += sums.correct
-            if part is not out:
+            is_first_block = block.start == 0
+            if not is_first_block:
                 for name, array in part.items():
                     out[name] += array
             elif block.stop < len(y):
@@ -124,7 +128,7 @@ class Cnn(Network):
             yield slice(begin, min(begin + self.block_images, count))
 
     def _gradient(self, params: Params, x: Array, y: Array, out: Params, examples: int) -> Sums:
-        """Write the part of some images in the gradient of the mean over ``examples``."""
+        """Write the contribution of some images to the gradient of the mean loss over a batch of ``examples``."""
         features, layers = self._convolved(params, x)
         hidden = self._hidden(params, features)
         delta, sums = softmax_delta(hidden @ params["w4"] + params["b4"], y)
@@ -150,10 +154,12 @@ class Cnn(Network):
         """Backpropagate the derivative with respect to the hidden layer's outputs before relu."""
         first, second = layers
         np.matmul(second.values.reshape(len(x), -1).T, delta, out=out["w3"])
-        down = _unpooled((delta @ params["w3"].T).reshape(second.values.shape), second)
-        _weights(down, second, out["w2"], out["b2"])
-        down = _unpooled(_inputs(down, params["w2"]), first)
-        _weights(down, first, out["w1"], out["b1"])
+        pooled_delta = (delta @ params["w3"].T).reshape(second.values.shape)
+        delta = _unpooled(pooled_delta, second)
+        _write_gradient(delta, second, out["w2"], out["b2"])
+        pooled_delta = _input_delta(delta, params["w2"])
+        delta = _unpooled(pooled_delta, first)
+        _write_gradient(delta, first, out["w1"], out["b1"])
 
 
 def _image(shape: tuple[int, ...]) -> tuple[int, int, int]:
@@ -174,8 +180,9 @@ def _image(shape: tuple[int, ...]) -> tuple[int, int, int]:
 
 def _layer(x: Array, weights: Array, bias: Array) -> Pooled:
     """Apply convolution, pooling and relu."""
-    patches = _patches(x, len(weights))
-    quads = _quads(patches @ weights.reshape(-1, weights.shape[3]))
+    side, _, _, out_channels = weights.shape
+    patches = _patches(x, side)
+    quads = _quads(patches @ weights.reshape(-1, out_channels))
     argmaxes = quads.argmax(axis=3)
     top = np.take_along_axis(quads, argmaxes[:, :, :, np.newaxis], axis=3)[:, :, :, 0] + bias
     return Pooled(np.maximum(top, 0), argmaxes, patches)
@@ -208,7 +215,7 @@ def _unpooled(delta: Array, layer: Pooled) -> Array:
     return full
 
 
-def _weights(delta: Array, layer: Pooled, weights: Array, bias: Array) -> None:
+def _write_gradient(delta: Array, layer: Pooled, weights: Array, bias: Array) -> None:
     """Write the gradient of a convolution's weights and biases."""
     flat = delta.reshape(-1, delta.shape[3])
     patches = layer.patches.reshape(len(flat), -1)
@@ -216,7 +223,8 @@ def _weights(delta: Array, layer: Pooled, weights: Array, bias: Array) -> None:
     np.sum(flat, axis=0, out=bias)
 
 
-def _inputs(delta: Array, weights: Array) -> Array:
+def _input_delta(delta: Array, weights: Array) -> Array:
     """Return the derivative with respect to a convolution's input: the convolution with the flipped kernels."""
+    side, _, in_channels, _ = weights.shape
     flipped = weights[::-1, ::-1].transpose(0, 1, 3, 2)
-    return np.asarray(_patches(delta, len(weights)) @ flipped.reshape(-1, weights.shape[2]))
+    return np.asarray(_patches(delta, side) @ flipped.reshape(-1, in_channels))

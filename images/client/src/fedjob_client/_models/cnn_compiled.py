@@ -4,6 +4,11 @@ A batch is always divided into the same parts, and their sums are added in the s
 not change the result. It agrees with `fedjob_client._models.cnn.Cnn` within 1e-5 of the largest gradient of each array.
 
 That class is the definition, and needs no compilation; this one is several times faster, without PyTorch.
+
+The network is: convolution (``w1``, ``b1``), pooling, convolution (``w2``, ``b2``), pooling, hidden layer (``w3``). The
+first convolution is one product with a matrix of patches, the *columns*. The second is a sum of products, one for each
+row of its kernel, with the *rows*: for each pixel, its horizontal neighbours with all their channels. A *delta* is the
+derivative of the loss with respect to a layer's outputs.
 """
 
 import threading
@@ -37,8 +42,11 @@ class Sizes:
     width: int
     channels: int
     side: int
+    """Side of the square kernels."""
     first: int
+    """Output channels of the first convolution."""
     second: int
+    """Output channels of the second convolution."""
 
     @property
     def edge(self) -> int:
@@ -64,11 +72,14 @@ class _Activations:
         edge = sizes.edge
         self.sizes = sizes
         self.middle = _zeros(count, height + 2 * edge, width + 2 * edge, sizes.first)
-        """Padded with zeros."""
+        """The output of the first pooling, padded with zeros."""
         self.first_argmaxes = np.empty((count, height, width, sizes.first), dtype=np.uint8)
         self.last = _zeros(count, *sizes.last, sizes.second)
+        """The output of the second pooling."""
         self.second_argmaxes = np.empty((count, *sizes.last, sizes.second), dtype=np.uint8)
-        self.delta = np.empty((count, sizes.last[0] * sizes.last[1] * sizes.second), dtype=np.float32)
+        last_height, last_width = sizes.last
+        self.delta = np.empty((count, last_height * last_width * sizes.second), dtype=np.float32)
+        """The derivative with respect to `features`."""
 
     @property
     def features(self) -> Array:
@@ -77,7 +88,7 @@ class _Activations:
 
 
 class _Workspace:
-    """Temporary arrays of one thread for a chunk of images."""
+    """Temporary arrays of one thread for a chunk of images. Backwards, the two outputs hold their derivatives."""
 
     def __init__(self, sizes: Sizes, images: int) -> None:
         height, width = sizes.middle
@@ -88,22 +99,22 @@ class _Workspace:
         pixels = images * sizes.height * sizes.width
         self._planes = _zeros(images, sizes.channels, sizes.height + 2 * edge, sizes.width + 2 * edge)
         self.columns = np.empty((side * side * sizes.channels, pixels), dtype=np.float32)
-        self.wide = np.empty((images, sizes.height, sizes.width, first), dtype=np.float32)
+        self.first_output = np.empty((images, sizes.height, sizes.width, first), dtype=np.float32)
         self.rows = _zeros(height + 2 * edge, images, width, side * first)
         self.shifted_rows = _shifted(self.rows, side)
         self.products = np.empty((side, height * images * width, second), dtype=np.float32)
-        self.narrow = np.empty((height, images, width, second), dtype=np.float32)
+        self.second_output = np.empty((height, images, width, second), dtype=np.float32)
         self.delta_rows = _zeros(height + 2 * edge, images, width, side * second)
         self.shifted_delta_rows = _shifted(self.delta_rows, side)
         self.delta_products = np.empty((side, height * images * width, first), dtype=np.float32)
         self.delta_middle = np.empty((height, images, width, first), dtype=np.float32)
-        self.first_weights = np.empty((side * side * sizes.channels, first), dtype=np.float32)
-        self.second_weights = np.empty((side, side * first, second), dtype=np.float32)
-        self._middle = slice(edge, edge + sizes.height), slice(edge, edge + sizes.width)
+        self.w1_gradient = np.empty((side * side * sizes.channels, first), dtype=np.float32)
+        self.w2_gradient = np.empty((side, side * first, second), dtype=np.float32)
+        self._interior = slice(edge, edge + sizes.height), slice(edge, edge + sizes.width)
 
     def padded(self, x: Array) -> Array:
         """Return images as planes ``(n, channels, …, …)``, padded with zeros."""
-        self._planes[:, :, *self._middle] = x.transpose(0, 3, 1, 2)
+        self._planes[:, :, *self._interior] = x.transpose(0, 3, 1, 2)
         return self._planes
 
 
@@ -126,25 +137,26 @@ class CompiledCnn(Cnn):
     def _convolved(self, params: Params, x: Array) -> tuple[Array, _Activations]:
         count, height, width, channels = x.shape
         side, _, first, second = params["w2"].shape
-        sizes = Sizes(height, width, channels, side, first, second)
+        sizes = Sizes(height=height, width=width, channels=channels, side=side, first=first, second=second)
         batch = _Activations(sizes, count)
         self._run(partial(self._forward, params, x, batch), _chunks(count))
         return batch.features, batch
 
     def _forward(self, params: Params, x: Array, batch: _Activations, chunks: list[slice]) -> None:
+        """Apply both convolutions and poolings to one part of a batch."""
         sizes = batch.sizes
         w1 = params["w1"].reshape(-1, sizes.first)
         w2 = params["w2"].reshape(sizes.side, -1, sizes.second)
         for chunk in chunks:
             work = self._workspace(sizes, chunk.stop - chunk.start)
             kernels.columns(work.padded(x[chunk]), sizes.side, work.columns)
-            np.matmul(work.columns.T, w1, out=work.wide.reshape(-1, sizes.first))
+            np.matmul(work.columns.T, w1, out=work.first_output.reshape(-1, sizes.first))
             middle = batch.middle[chunk]
-            kernels.pool_first(work.wide, params["b1"], sizes.edge, middle, batch.first_argmaxes[chunk])
+            kernels.pool_first(work.first_output, params["b1"], sizes.edge, middle, batch.first_argmaxes[chunk])
             kernels.rows(middle, sizes.side, work.rows)
             np.matmul(work.shifted_rows, w2, out=work.products)
-            kernels.add_rows(work.products.reshape(sizes.side, -1), work.narrow.reshape(-1))
-            kernels.pool_second(work.narrow, params["b2"], batch.last[chunk], batch.second_argmaxes[chunk])
+            kernels.add_rows(work.products.reshape(sizes.side, -1), work.second_output.reshape(-1))
+            kernels.pool_second(work.second_output, params["b2"], batch.last[chunk], batch.second_argmaxes[chunk])
 
     @override
     def _hidden(self, params: Params, features: Array) -> Array:
@@ -159,6 +171,7 @@ class CompiledCnn(Cnn):
         return np.maximum(hidden, 0, out=hidden)
 
     def _through_hidden(self, params: Params, batch: _Activations, delta: Array, out: Params) -> None:
+        """Write the gradient of the hidden layer's weights to ``out``, and that of its inputs to ``batch.delta``."""
         features = batch.features
         weights = params["w3"]
 
@@ -171,18 +184,21 @@ class CompiledCnn(Cnn):
     @override
     def _back(self, params: Params, x: Array, layers: _Activations, delta: Array, out: Params) -> None:
         self._through_hidden(params, layers, delta, out)
-        # The sums of the parts are added in order.
+        # The derivative with respect to a convolution's input is a convolution with the flipped kernels.
         flipped = np.ascontiguousarray(params["w2"][::-1, ::-1].transpose(0, 1, 3, 2))
         names = ("w1", "b1", "w2", "b2")
         parts = _chunks(len(x))
         part_gradients = [{name: np.zeros_like(out[name]) for name in names} for _ in parts]
-        self._run(partial(self._backward, x, layers, flipped), parts, part_gradients)
-        for name in names:
+        self._run(partial(self._through_convolutions, x, layers, flipped), parts, part_gradients)
+        for name in names:  # in the order of the parts, whichever thread has finished first
             out[name][...] = part_gradients[0][name]
             for gradient in part_gradients[1:]:
                 out[name] += gradient[name]
 
-    def _backward(self, x: Array, batch: _Activations, flipped: Array, chunks: list[slice], gradient: Params) -> None:
+    def _through_convolutions(
+        self, x: Array, batch: _Activations, flipped: Array, chunks: list[slice], gradient: Params
+    ) -> None:
+        """Add the gradient of both convolutions for one part of a batch to ``gradient``."""
         sizes = batch.sizes
         side = sizes.side
         first = sizes.first
@@ -192,19 +208,21 @@ class CompiledCnn(Cnn):
         flipped = flipped.reshape(side, -1, first)
         for chunk in chunks:
             work = self._workspace(sizes, chunk.stop - chunk.start)
+            # The second convolution: its bias and weights, and then its input.
             delta = batch.delta[chunk].reshape(-1, *sizes.last, second)
             argmaxes = batch.second_argmaxes[chunk]
-            kernels.unpool_second(delta, argmaxes, side, work.narrow, work.delta_rows, gradient["b2"])
+            kernels.unpool_second(delta, argmaxes, side, work.second_output, work.delta_rows, gradient["b2"])
             kernels.rows(batch.middle[chunk], side, work.rows)
-            narrow = work.narrow.reshape(-1, second)
-            np.matmul(work.shifted_rows.transpose(0, 2, 1), narrow, out=work.second_weights)
-            w2 += work.second_weights
+            output_delta = work.second_output.reshape(-1, second)
+            np.matmul(work.shifted_rows.transpose(0, 2, 1), output_delta, out=work.w2_gradient)
+            w2 += work.w2_gradient
             np.matmul(work.shifted_delta_rows, flipped, out=work.delta_products)
             kernels.add_rows(work.delta_products.reshape(side, -1), work.delta_middle.reshape(-1))
-            kernels.unpool_first(work.delta_middle, batch.first_argmaxes[chunk], work.wide, gradient["b1"])
+            # The first convolution: its bias and weights.
+            kernels.unpool_first(work.delta_middle, batch.first_argmaxes[chunk], work.first_output, gradient["b1"])
             kernels.columns(work.padded(x[chunk]), side, work.columns)
-            np.matmul(work.columns, work.wide.reshape(-1, first), out=work.first_weights)
-            w1 += work.first_weights
+            np.matmul(work.columns, work.first_output.reshape(-1, first), out=work.w1_gradient)
+            w1 += work.w1_gradient
 
     def _workspace(self, sizes: Sizes, images: int) -> _Workspace:
         """Return reused memory of this thread."""
@@ -221,9 +239,9 @@ def _zeros(*shape: int) -> Array:
 def _shifted(rows: Array, side: int) -> Array:
     """Return a view of the rows that each row of the kernel meets: ``(k, height · n · width, length)``."""
     height, images, width, length = rows.shape
-    row, _, pixel, item = rows.strides
+    row_stride, _, pixel_stride, value_stride = rows.strides
     shape = (side, (height - side + 1) * images * width, length)
-    return np.lib.stride_tricks.as_strided(rows, shape, (row, pixel, item))
+    return np.lib.stride_tricks.as_strided(rows, shape, (row_stride, pixel_stride, value_stride))
 
 
 def _parts(count: int, parts: int) -> list[slice]:

@@ -22,12 +22,14 @@ from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.declaration import ModelTraits, built_in
 
 SMALLEST_EXPONENT: Final = -600.0
-"""Keeps the sum of the risks above 0 where the estimates have no limit."""
+"""A floor on each log risk, relative to the largest. If a coefficient grows without bound, as when one group has all
+events, a sum of risks would otherwise underflow to 0."""
 
 
 def survival_labels(times: Array, has_event: Array) -> Array:
     """Return one label per row: the rank of its time from 1, negative if the observation ended without the event."""
-    ranks = np.unique(times, return_inverse=True)[1] + 1.0
+    _, time_index = np.unique(times, return_inverse=True)
+    ranks = time_index + 1.0
     return np.where(has_event, ranks, -ranks)
 
 
@@ -35,34 +37,42 @@ class PartialLikelihood:
     """The negative logarithm of the partial likelihood at some linear predictors, and its derivatives."""
 
     def __init__(self, predictors: Array, y: Array) -> None:
-        self._time = np.unique(np.abs(y), return_inverse=True)[1]
+        _, time_index = np.unique(np.abs(y), return_inverse=True)
+        self._time = time_index
+        """For each row, the position of its time among the distinct times."""
         self._has_event = y > 0
+        # A common shift cancels in each ratio of risks, and keeps exp from overflowing.
         shifted = np.maximum(predictors - predictors.max(), SMALLEST_EXPONENT)
         self._risks = np.exp(shifted)
         event_times = np.sort(self._time[self._has_event])
         self._event_times = event_times
         rank_among_ties = np.arange(len(event_times)) - np.searchsorted(event_times, event_times)
         tie_sizes = np.bincount(event_times)[event_times]
-        self._gone = rank_among_ties / tie_sizes
+        self._tie_shares = rank_among_ties / tie_sizes
         """For each event, the share of its ties that Efron takes to have happened before it."""
         self._totals = self._at_risk(self._risks)
+        """For each event, its denominator in the likelihood."""
         self.loss = float(np.log(self._totals).sum() - shifted[self._has_event].sum())
-        hazard = np.bincount(event_times, 1.0 / self._totals, len(y))
-        tied = np.bincount(event_times, self._gone / self._totals, len(y))
-        self._expected = self._risks * (np.cumsum(hazard)[self._time] - self._has_event * tied[self._time])
+        # The step of the baseline hazard at each time, and the part of it to which that time's events are not exposed.
+        hazard = np.bincount(event_times, weights=1.0 / self._totals, minlength=len(y))
+        unexposed = np.bincount(event_times, weights=self._tie_shares / self._totals, minlength=len(y))
+        cumulative_hazard = np.cumsum(hazard)[self._time] - self._has_event * unexposed[self._time]
+        self._expected = self._risks * cumulative_hazard
+        """For each row, its expected number of events."""
 
     def _at_risk(self, values: Array) -> Array:
         """Return for each event the sum of the values over the rows that are at risk."""
-        later = np.cumsum(np.bincount(self._time, values)[::-1])[::-1]
-        tied = np.bincount(self._time, values * self._has_event)
-        return np.asarray(later[self._event_times] - self._gone * tied[self._event_times])
+        by_time = np.bincount(self._time, weights=values)
+        from_then_on = np.cumsum(by_time[::-1])[::-1]
+        of_events = np.bincount(self._time, weights=values * self._has_event)
+        return np.asarray(from_then_on[self._event_times] - self._tie_shares * of_events[self._event_times])
 
     def score(self, x: Array) -> Array:
-        """Return the gradient of the logarithm."""
+        """Return the gradient of the log-likelihood: the sum of ``(observed - expected events) · x``."""
         return np.asarray((self._has_event - self._expected) @ x)
 
     def information(self, x: Array) -> Array:
-        """Return the Hessian of the loss."""
+        """Return the Hessian of the loss: the risk-weighted covariance of x among those at risk, summed over events."""
         means = np.stack([self._at_risk(self._risks * column) / self._totals for column in x.T])
         return np.asarray((x.T * self._expected) @ x - means @ means.T)
 
@@ -83,7 +93,7 @@ class CoxRegression(Family):
 
     @override
     def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
-        x = x - x.mean(axis=0)  # changes nothing but the rounding
+        x = x - x.mean(axis=0)  # the likelihood is the same for centred features, and rounding errors are smaller
         partial = PartialLikelihood(x @ at, y)
         return {"loss": np.array(partial.loss), "score": partial.score(x), "information": partial.information(x)}
 

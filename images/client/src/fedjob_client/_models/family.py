@@ -60,7 +60,11 @@ class Glm(Family):
         """
 
     def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
-        """Return `likelihood` with the rounding on which the released digests of Newton depend."""
+        """Return `likelihood` for Newton's method.
+
+        A subclass may compute the same values by another formula, so that its results match those of earlier releases
+        to the last bit.
+        """
         return self.likelihood(predictors, y)
 
     @override
@@ -71,7 +75,9 @@ class Glm(Family):
         scores = weights * scores
         information = (x.T * (weights * curvatures)) @ x
         sums = {"loss": np.array(weights @ losses), "score": scores @ x, "information": information}
-        return sums | ({"variance": (x.T * scores**2) @ x} if class_weights else {})
+        if class_weights:
+            sums["variance"] = (x.T * scores**2) @ x
+        return sums
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
@@ -94,8 +100,9 @@ def family_of(model: ModelConfig) -> Family | None:
     """Create a built-in model if it is a regression; raise `SettingsError` if a parameter is wrong."""
     if not model_traits(model.name).is_regression:
         return None
-    make = implementation(model.name)
-    kind = MODELS[model.name]
-    settings = read_parameters(kind, model.parameters, where="model.parameters", error=SettingsError)
-    family: Family = make(settings) if kind.model_fields else make()
+    family_class = implementation(model.name)
+    settings_class = MODELS[model.name]
+    settings = read_parameters(settings_class, model.parameters, where="model.parameters", error=SettingsError)
+    has_settings = bool(settings_class.model_fields)
+    family: Family = family_class(settings) if has_settings else family_class()
     return family

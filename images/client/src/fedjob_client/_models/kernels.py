@@ -29,6 +29,7 @@ T0, T1, T2, T3, T4, T5, T6, T7 = TAYLOR
 LOWEST: Final = np.float32(-87.0)
 """Lower bound of arguments: exp of less is not a normal float32."""
 BIAS: Final = np.int32(127)
+"""The offset of the exponent in the bits of a float32."""
 MANTISSA_BITS: Final = np.int32(23)
 HALF: Final = np.float32(0.5)
 
@@ -43,7 +44,7 @@ def _exp_of_minus_abs(scores: Array, powers: Array, out: Array) -> None:
     for i in range(scores.size):
         v = max(-abs(scores[i]), LOWEST)
         k = np.floor(v * LOG2_E + HALF)
-        bits[i] = (np.int32(k) + BIAS) << MANTISSA_BITS
+        bits[i] = (np.int32(k) + BIAS) << MANTISSA_BITS  # makes powers[i] the float 2^k
         r = (v - k * LN2_HIGH) - k * LN2_LOW
         out[i] = T0 + r * (T1 + r * (T2 + r * (T3 + r * (T4 + r * (T5 + r * (T6 + r * T7))))))
     for i in range(scores.size):
@@ -52,6 +53,7 @@ def _exp_of_minus_abs(scores: Array, powers: Array, out: Array) -> None:
 
 @numba.njit(nogil=True, cache=True, fastmath=REORDER)
 def _scores(columns: Array, begin: int, w: Array, b: np.float32, out: Array) -> None:
+    """Write ``x · w + b`` for the block of examples from ``begin``."""
     for i in range(out.size):
         out[i] = b
     for j in range(columns.shape[0]):
@@ -63,7 +65,11 @@ def _scores(columns: Array, begin: int, w: Array, b: np.float32, out: Array) -> 
 
 @numba.njit(nogil=True, cache=True, fastmath=REORDER)
 def _errors(scores: Array, tails: Array, y: Array) -> tuple[float, float, int]:
-    """Replace the scores by ``p - y``; return the sums of losses, errors and correct answers."""
+    """Replace the scores by ``p - y``; return the sums of losses, errors and correct answers.
+
+    With ``tail = exp(-|score|)``, a loss is ``log(1 + tail) + max(score, 0) - y · score``. The factors ``1 + tail`` are
+    multiplied, so that a block needs only one logarithm.
+    """
     product = 1.0
     linear = 0.0
     total = 0.0
@@ -75,7 +81,8 @@ def _errors(scores: Array, tails: Array, y: Array) -> tuple[float, float, int]:
         product *= np.float64(ONE + tail)  # at most 2^512
         linear += np.float64(max(score, ZERO) - label * score)
         right += (score > ZERO) == (label > HALF)
-        error = (ONE if score > ZERO else tail) / (ONE + tail) - label
+        probability = (ONE if score > ZERO else tail) / (ONE + tail)
+        error = probability - label
         scores[i] = error
         total += np.float64(error)
     return np.log(product) + linear, total, right
@@ -83,6 +90,7 @@ def _errors(scores: Array, tails: Array, y: Array) -> tuple[float, float, int]:
 
 @numba.njit(nogil=True, cache=True, fastmath=REORDER)
 def _add_products(columns: Array, begin: int, errors: Array, gradient: Array) -> None:
+    """Add ``Xᵀ errors`` of a block to the gradient."""
     for j in range(columns.shape[0]):
         column = columns[j, begin : begin + errors.size]
         dot = ZERO
@@ -128,10 +136,12 @@ def logistic(columns: Array, y: Array, w: Array, b: np.float32, gradient: Array)
 
 # The convolutional network: everything around its matrix products. `fedjob_client._models.cnn` is the reference.
 #
-# All arrays are float32 in C order unless it says otherwise; ``r = k // 2`` pixels of zeros surround a padded image.
-# The second convolution works on rows: a product for each of the k rows of the kernel, over ``rows[y, image, x]`` = the
-# k pixels around x in row y with their channels end to end. So nothing has to be copied k times to line rows up, as k
-# products of views that begin at row 0, 1, … k - 1 do it.
+# All arrays are float32 in C order unless it says otherwise. A kernel has k x k pixels, and ``r = k // 2`` pixels of
+# zeros surround a padded image.
+#
+# The second convolution is the sum of k matrix products, one for each row of the kernel. ``rows[y, image, x]`` holds
+# the k pixels around x in row y, with their channels end to end. The product for the kernel's row dy reads the view
+# ``rows[dy:]``. So each pixel is copied k times, where whole patches would need k · k copies.
 
 DEAD: Final = np.uint8(4)
 """The argmax of a pooled value that relu set to 0: no gradient flows back through it."""
@@ -224,8 +234,9 @@ def pool_second(z: Array, bias: Array, out: Array, argmaxes: Array) -> None:
 
 @numba.njit(nogil=True, cache=True)
 def unpool_second(delta: Array, argmaxes: Array, k: int, out: Array, out_rows: Array, bias: Array) -> None:
-    """Undo `pool_second`, add to the bias' gradient, lay rows for the product for the input's derivative.
+    """Pass the derivative ``delta`` back through `pool_second`, and add it to the gradient of the ``bias``.
 
+    Each value goes to the pixel that was the largest of its four. ``out_rows`` gets the same in the layout of `rows`.
     ``out`` (height, n, width, c) and ``out_rows`` (height + 2r, n, width, k · c) are overwritten.
     """
     _, n, width, channels = out.shape
@@ -244,6 +255,7 @@ def unpool_second(delta: Array, argmaxes: Array, k: int, out: Array, out_rows: A
                         column = 2 * x + (argmax & 1)
                         bias[j] += value
                         out[row, i, column, j] = value
+                        # The pixel is neighbour dx of the one at column + r - dx, if that lies within the image.
                         for dx in range(max(0, column + r - width + 1), min(k, column + r + 1)):
                             out_rows[row + r, i, column + r - dx, dx * channels + j] = value
 

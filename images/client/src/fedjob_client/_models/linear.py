@@ -35,7 +35,7 @@ class LinearRegression(Family):
     )
 
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
-        """Return each row's loss, score and information, as `Glm.likelihood` does."""
+        """Return each row's loss, score and information with respect to its predictor, for a variance of 1."""
         residuals = y - predictors
         return residuals**2 / 2, residuals, np.ones(len(y))
 
@@ -94,12 +94,12 @@ class Gram:
     def __call__(self, params: Params, out: Params) -> Sums:
         """Do the same as `LinearRegression.gradient` over all examples."""
         weights = np.append(params["w"], params["b"])
-        half = self._matrix @ weights
-        loss = float(weights @ half) - 2 * float(self._cross @ weights) + self._power
-        half -= self._cross
-        np.multiply(half[:-1], 2, out=out["w"])
-        out["b"][0] = 2 * half[-1]
-        return Sums(max(loss, 0.0) * self._examples)
+        product = self._matrix @ weights
+        loss = float(weights @ product) - 2 * float(self._cross @ weights) + self._power
+        half_gradient = product - self._cross
+        np.multiply(half_gradient[:-1], 2, out=out["w"])
+        out["b"][0] = 2 * half_gradient[-1]
+        return Sums(max(loss, 0.0) * self._examples)  # rounding can make the loss of a perfect fit negative
 
 
 def gram_pays(features: int, epochs: int) -> bool:

@@ -33,17 +33,24 @@ class LogisticRegression(Glm):
     @override
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
         signs = 2.0 * y - 1
-        odds = np.exp(-np.abs(predictors))
-        shortfall = np.maximum(-signs * predictors, 0)
-        larger = 1 / (1 + odds)
-        return np.log1p(odds) + shortfall, signs * np.maximum(odds, shortfall > 0) * larger, odds * larger * larger
+        odds = np.exp(-np.abs(predictors))  # of the less likely class, so at most 1
+        wrong_margin = np.maximum(-signs * predictors, 0)  # |s| if the less likely class is the true one, else 0
+        larger_probability = 1 / (1 + odds)
+        loss = np.log1p(odds) + wrong_margin
+        # |y - p| is the larger probability if the prediction is wrong, and otherwise `odds` times that.
+        score = signs * np.maximum(odds, wrong_margin > 0) * larger_probability
+        information = odds * larger_probability * larger_probability  # p (1 - p)
+        return loss, score, information
 
     @override
     def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        # The same values as `likelihood`, by the formula whose rounding gives the results of earlier releases.
         signs = 2.0 * y - 1
         loss = np.logaddexp(0, -signs * predictors)
-        opposite_loss = np.logaddexp(0, signs * predictors)
-        return loss, signs * np.exp(-opposite_loss), np.exp(-loss - opposite_loss)
+        opposite_loss = np.logaddexp(0, signs * predictors)  # -log of the probability of the wrong class
+        score = signs * np.exp(-opposite_loss)
+        information = np.exp(-loss - opposite_loss)
+        return loss, score, information
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
@@ -55,12 +62,13 @@ class LogisticRegression(Glm):
 
     @override
     def score(self, params: Params, x: Array, y: Array) -> Sums:
-        return _errors(_scores(params, x), y)[1]
+        _, sums = _errors(_scores(params, x), y)
+        return sums
 
     @override
     def outputs(self, params: Params, x: Array) -> Array:
-        one = self.mean(_scores(params, x))
-        return np.column_stack([1 - one, one])
+        probability = self.mean(_scores(params, x))
+        return np.column_stack([1 - probability, probability])
 
 
 class FusedGradient:
@@ -84,10 +92,10 @@ class FusedGradient:
         examples = len(self._labels)
         weights = np.ascontiguousarray(params["w"])
         products = np.zeros(len(weights))
-        loss, errors, right = kernels.logistic(self._columns, self._labels, weights, params["b"][0], products)
+        loss, errors, correct = kernels.logistic(self._columns, self._labels, weights, params["b"][0], products)
         out["w"][...] = products / examples
         out["b"][0] = errors / examples
-        return Sums(float(loss), int(right))
+        return Sums(float(loss), int(correct))
 
 
 def kernel_pays(elements: int, epochs: int) -> bool:
@@ -110,9 +118,9 @@ def _errors(score: Array, y: Array) -> tuple[Array, Sums]:
     """Return ``p - y``, and the sums of the metrics."""
     tail = np.exp(-np.abs(score))
     error = _probability(score, tail)
-    losses = np.log(1 + tail)
+    losses = np.log(1 + tail)  # log(1 + exp(s)) = log(1 + tail) + max(s, 0)
     losses += np.maximum(score, 0)
     losses -= np.where(y == 1, score, np.float32(0))
-    right = int(((score > 0) == y).sum())
+    correct = int(((score > 0) == y).sum())
     error -= y
-    return error, Sums(float(losses.sum(dtype=np.float64)), right)
+    return error, Sums(float(losses.sum(dtype=np.float64)), correct)

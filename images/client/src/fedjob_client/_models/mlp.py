@@ -44,7 +44,8 @@ class Network(SoftmaxModel):
         params = super().init(generator, example, classes)
         for name, array in params.items():
             if name.startswith("w"):
-                bound = np.sqrt(6 / np.prod(array.shape[:-1]))
+                inputs = np.prod(array.shape[:-1])
+                bound = np.sqrt(6 / inputs)
                 array[...] = generator.uniform(-bound, bound, size=array.shape)
         return params
 
@@ -68,7 +69,8 @@ class Mlp(Network):
 
     @override
     def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:
-        return layer_shapes(list(pairwise((*example, *self._hidden_sizes, known_classes(classes)))))
+        widths = (*example, *self._hidden_sizes, known_classes(classes))
+        return layer_shapes(list(pairwise(widths)))
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
@@ -85,13 +87,14 @@ class Mlp(Network):
 
     @override
     def scores(self, params: Params, x: Array) -> Array:
-        return self.forward(params, x)[1]
+        _, scores = self.forward(params, x)
+        return scores
 
     @staticmethod
     def forward(params: Params, x: Array) -> tuple[list[Array], Array]:
         """Return the inputs of every layer, and the scores."""
         activations = [x]
-        layers = len(params) // 2
+        layers = len(params) // 2  # each has weights and biases
         for layer in range(1, layers):
             hidden = activations[-1] @ params[f"w{layer}"]
             hidden += params[f"b{layer}"]

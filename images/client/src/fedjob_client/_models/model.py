@@ -5,7 +5,7 @@ add to it:
 
 - ``mu · (p - start)`` if the job's strategy is FedProx (Li et al., "Federated Optimization in Heterogeneous Networks",
   MLSys 2020, equation 2: the gradient of mu/2 · |p - start|², with the model that the round started from);
-- `TrainConfig.correction`, if the job's algorithm has one;
+- `TrainConfig.correction`, a fixed term from the job's algorithm, such as Scaffold's against the drift of clients;
 - ``weightDecay · p``.
 
 The same seed, data and parameters give the same bits on one type of CPU with the same number of threads.
@@ -191,8 +191,8 @@ class GradientDescent:
     def __init__(self, params: Params, model: Model, config: TrainConfig) -> None:
         settings = optimizer_settings(config)
         self._vector, self.params = flat(params, model.dtype)
-        self._gradient, self.gradient = flat(params, model.dtype)
-        self._rule = (
+        self._gradient, self.gradient = flat(params, model.dtype)  # only the shapes matter
+        self._optimizer = (
             Adam(settings, self._vector) if isinstance(settings, AdamParameters) else Sgd(settings, self._vector)
         )
         self._scratch = np.empty_like(self._vector)
@@ -203,7 +203,7 @@ class GradientDescent:
         self._correction: Array | None = None
         if config.correction:
             terms = {name: config.correction.get(name, np.zeros_like(array)) for name, array in params.items()}
-            self._correction = flat(terms, model.dtype)[0]
+            self._correction, _ = flat(terms, model.dtype)
 
     def step(self) -> None:
         """Update the parameters by `gradient`."""
@@ -218,7 +218,7 @@ class GradientDescent:
         if self._weight_decay:
             np.multiply(self._vector, self._weight_decay, out=scratch)
             gradient += scratch
-        np.multiply(self._rule.step(gradient), self._learning_rate, out=scratch)
+        np.multiply(self._optimizer.step(gradient), self._learning_rate, out=scratch)
         self._vector -= scratch
 
 
@@ -245,11 +245,15 @@ def steps_of(config: TrainConfig, examples: int) -> int:
 
 def epochs_of(config: TrainConfig, examples: int) -> int:
     """Return the number of epochs that `descend` begins."""
-    return -(-steps_of(config, examples) // _batch_count(config, examples))
+    return _divide_up(steps_of(config, examples), _batch_count(config, examples))
 
 
 def _batch_count(config: TrainConfig, examples: int) -> int:
-    return max(-(-examples // config.batch_size), 1)
+    return max(_divide_up(examples, config.batch_size), 1)
+
+
+def _divide_up(dividend: int, divisor: int) -> int:
+    return (dividend + divisor - 1) // divisor
 
 
 def descend(
@@ -277,13 +281,13 @@ def descend(
     """
     generator = random_generator(config.seed)
     metrics: Metrics = {}
-    left = steps_of(config, examples)
+    steps_left = steps_of(config, examples)
     for epoch in range(1, epochs_of(config, examples) + 1):
         loss = 0.0
         correct = 0
-        seen = min(examples, left * config.batch_size)
-        for rows in islice(_batches(generator, examples, config.batch_size, to_device), left):
-            left -= 1
+        seen = min(examples, steps_left * config.batch_size)  # with localSteps, the last epoch may end early
+        for rows in islice(_batches(generator, examples, config.batch_size, to_device), steps_left):
+            steps_left -= 1
             sums = gradient(descent.params, descent.gradient, rows)
             descent.step()
             loss += sums.loss
@@ -292,14 +296,15 @@ def descend(
         metrics = {"loss": float(loss) / seen}
         if model.is_classifier:
             metrics["accuracy"] = int(correct) / seen
-        config.on_epoch(epoch, metrics | (validate(descent.params) if validate else {}))
+        held_out_metrics = validate(descent.params) if validate else {}
+        config.on_epoch(epoch, metrics | held_out_metrics)
     return descent.params, metrics
 
 
 def _batches(
     generator: np.random.Generator, examples: int, batch_size: int, to_device: Callable[[Array], Array]
 ) -> Iterator[Array | None]:
-    """Yield the rows of each batch of an epoch."""
+    """Yield the rows of each batch of an epoch; ``None`` stands for all rows."""
     if batch_size >= examples:
         yield None
         return

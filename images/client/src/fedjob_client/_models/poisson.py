@@ -15,7 +15,8 @@ from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.declaration import ModelTraits, built_in
 
 LARGEST_PREDICTOR: Final = 45.0
-"""Keeps the sums of a step that went too far within their range. Its loss is still so high that the step is halved."""
+"""A cap on the linear predictor, so that the sums do not overflow when a step of Newton's method goes too far. The
+capped loss is still so high that the method halves that step."""
 
 
 @built_in("poisson")
@@ -38,5 +39,8 @@ class PoissonRegression(Glm):
     @override
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
         mean = self.mean(predictors)
-        log_ratio = np.log(np.where(y > 0, y, 1)) - np.minimum(predictors, LARGEST_PREDICTOR)
-        return y * log_ratio - (y - mean), y - mean, mean
+        log_y = np.log(np.where(y > 0, y, 1))  # 0 log 0 counts as 0
+        log_ratio = log_y - np.minimum(predictors, LARGEST_PREDICTOR)
+        score = y - mean
+        loss = y * log_ratio - score
+        return loss, score, mean

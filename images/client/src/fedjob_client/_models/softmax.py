@@ -24,7 +24,8 @@ class SoftmaxModel(Model):
 
     @override
     def score(self, params: Params, x: Array, y: Array) -> Sums:
-        return softmax_delta(self.scores(params, x), y)[1]
+        _, sums = softmax_delta(self.scores(params, x), y)
+        return sums
 
     @override
     def outputs(self, params: Params, x: Array) -> Array:
@@ -75,7 +76,7 @@ def softmax_delta(scores: Array, y: Array) -> tuple[Array, Sums]:
     """
     rows = np.arange(len(y))
     correct = int((scores.argmax(axis=1) == y).sum())
-    scores -= scores.max(axis=1, keepdims=True)
+    scores -= scores.max(axis=1, keepdims=True)  # changes no probability, and keeps exp from overflowing
     label_scores = scores[rows, y]
     np.exp(scores, out=scores)
     total = scores.sum(axis=1)

@@ -16,17 +16,19 @@ def weighted_gradient(model: Model, x: Array, y: Array, weights: Sequence[float]
     """Return the gradient of the mean of each example's loss times the weight of its class."""
 
     def gradient(params: Params, out: Params, rows: Array | None) -> Sums:
-        inputs, labels = (x, y) if rows is None else (x[rows], y[rows])
-        part = {name: np.empty_like(array) for name, array in out.items()}
+        inputs = x if rows is None else x[rows]
+        labels = y if rows is None else y[rows]
+        class_gradient = {name: np.empty_like(array) for name, array in out.items()}
         loss = 0.0
         correct = 0
         for array in out.values():
             array.fill(0)
         for label in np.unique(labels):
             in_class = labels == label
-            sums = model.gradient(params, inputs[in_class], labels[in_class], part)
-            for name, array in part.items():
-                out[name] += array * (weights[label] * float(in_class.mean()))
+            sums = model.gradient(params, inputs[in_class], labels[in_class], class_gradient)
+            share = float(in_class.mean())
+            for name, array in class_gradient.items():
+                out[name] += array * (weights[label] * share)
             loss = loss + weights[label] * sums.loss
             correct = correct + sums.correct
         return Sums(loss, correct)

@@ -1,8 +1,9 @@
 """Decide by a site's policy whether it accepts a job. Every job from another organisation passes `permitted`.
 
 The client calls it when a server assigns a job, the site's agent before it asks a person for an approval, and
-``fedjob-client check`` for a manifest. No row is read here. Most rules are in `fedjob_protocol._policy.rules`, where
-the coordinator's forecast applies them too. The job that comes back has the site's files and settings filled in.
+``fedjob-client check`` for a manifest. No row is read here. Most rules are in `fedjob_protocol._policy.rules`, so that
+the coordinator can foresee a refusal. They read the site's *terms*, the plain facts of its policy, and yield
+*objections*, of which `refuse` raises the first. The job that comes back has the site's files and settings filled in.
 """
 
 from typing import Final
@@ -19,7 +20,7 @@ from fedjob_protocol._policy.method_rules import epoch_objections, step_objectio
 from fedjob_protocol._policy.rules import Stage, objections
 from fedjob_protocol.config import ClientConfig, ModelConfig, Role
 
-# Released names of the two limits.
+# Earlier releases had these two limits here, and users may import them.
 MAX_MADE_BYTES: Final = workload.MAX_GENERATED_BYTES
 MAX_LAYER_WIDTH: Final = workload.MAX_LAYER_WIDTH
 
@@ -33,11 +34,11 @@ def permitted(site: SitePolicy, wanted: ClientConfig) -> ClientConfig:
     """
     if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
         raise RefusedError("trainers: a member only trains, and accepts neither trainerPath nor modelFile")
-    if problem := need_of_agent(site):
+    if problem := need_of_agent(site):  # the policy relies on a federation's agent, and there is none
         raise RefusedError(problem)
 
     terms = site_terms(site)
-    refuse(objections(wanted, terms, Stage.METHOD))
+    refuse(objections(wanted, terms, Stage.METHOD))  # on privacy, algorithm, trainer and model
     check_named_columns(site, wanted)
     refuse(objections(wanted, terms, Stage.DATA))
 
@@ -49,7 +50,7 @@ def permitted(site: SitePolicy, wanted: ClientConfig) -> ClientConfig:
             "max_model_bytes": min(workload_policy.max_model_bytes(wanted), site.limits.max_model_bytes),
         }
     )
-    return with_record_demand(site, wanted, allowed)
+    return with_record_demand(site, wanted, allowed)  # adds the site's budget of differential privacy, if any
 
 
 def permitted_model(site: SitePolicy, job: ClientConfig) -> ModelConfig:

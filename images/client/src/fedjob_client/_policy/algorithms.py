@@ -16,9 +16,10 @@ from fedjob_protocol.config import ClientConfig
 def with_algorithms(site: SitePolicy, names: Iterable[str]) -> SitePolicy:
     """Return a policy that also allows the values of ``--algorithm``."""
     try:
-        return site.model_copy(update={"algorithms": (*site.algorithms, *map(algorithm_name, names))})
+        added = [algorithm_name(name) for name in names]
     except ValueError as error:
         raise SettingsError(f"--algorithm: {error}") from None
+    return site.model_copy(update={"algorithms": (*site.algorithms, *added)})
 
 
 def check_algorithm(site: SitePolicy, wanted: ClientConfig) -> None:

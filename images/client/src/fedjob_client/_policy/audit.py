@@ -36,6 +36,7 @@ TaskKind: TypeAlias = Literal[
     "decision",
 ]
 Proof: TypeAlias = dict[str, JsonValue]
+"""The facts that show how a message was protected; see `Entry.privacy`."""
 
 
 class Note(Protocol):
@@ -60,12 +61,12 @@ class Entry(BaseModel):
     sent_bytes: int = 0
     """Bytes of the update or of the metrics that the server may have received."""
     privacy: Proof | None = None
-    """The protection of those bytes: for a secure sum its parties and seal, with noise the epsilon."""
+    """The protection of those bytes: a secure sum's parties and their final list (its seal), or the noise's epsilon."""
     error: str | None = None
     """Reason and message of a failure, as the server gets them."""
     job_uid: str | None = None
     approved: str | None = None
-    """In a federation: the digest of the analysis that the member is held to."""
+    """In a federation: the digest of the analysis that the site has approved, which is all that the job may ask."""
     code: str | None = None
     """The digest of the archive, if that analysis brings code."""
     data: str | None = None
@@ -93,7 +94,7 @@ class AuditLog:
 
     def __init__(self, file: Path | None) -> None:
         self._file = file
-        self._refusal: tuple[object, ...] | None = None
+        self._last_refusal: tuple[object, ...] | None = None
 
     def add(self, entry: Entry) -> bool:
         """Write an entry, unless it repeats the last refusal; return whether it is new.
@@ -101,9 +102,9 @@ class AuditLog:
         If the disk is full, the line is lost. Use `write` for anything that is sent.
         """
         refusal = (entry.server, entry.job, entry.task, entry.round, entry.refused) if entry.refused else None
-        if refusal and refusal == self._refusal:
+        if refusal and refusal == self._last_refusal:
             return False
-        self._refusal = refusal
+        self._last_refusal = refusal
         try:
             self.write(entry)
         except OSError as error:
@@ -118,7 +119,8 @@ class AuditLog:
         with appending_alone(self._file) as stream:
             size = stream.seek(0, os.SEEK_END)
             stream.seek(max(size - 1, 0))
-            if stream.read(1) not in {b"", b"\n"}:  # the disk was full in the middle of a line
+            last_byte = stream.read(1)
+            if last_byte not in {b"", b"\n"}:  # the disk was full in the middle of a line
                 line = b"\n" + line
             stream.write(line)
             stream.flush()

@@ -13,6 +13,7 @@ from fedjob_protocol.wire import Message
 
 MAX_BASES: Final = 1000
 _NAME: Final = r"(\w[-.\w]{0,95}/)?\w[-.\w]{0,95}"
+"""A model's name with an optional owner, such as ``timm/resnet18.a1_in1k``."""
 
 
 class ListedBase(Message):
@@ -31,7 +32,7 @@ class ListedBase(Message):
         return self.name if self.revision is None else f"{self.name}@{self.revision}"
 
 
-def _listed(value: Any) -> list[ListedBase]:
+def _parse_list(value: Any) -> list[ListedBase]:
     """Read names, and mappings of names to folders; raise `ValueError`."""
     if not isinstance(value, list | dict):
         raise ValueError("expected a list in brackets, as in [NAME, NAME@REVISION, {NAME: FOLDER}]")  # noqa: TRY004 - for pydantic
@@ -41,7 +42,7 @@ def _listed(value: Any) -> list[ListedBase]:
         if isinstance(entry, dict):
             bases += [_local_copy(name, folder) for name, folder in entry.items()]
         else:
-            bases.append(_base(entry))
+            bases.append(_parse_name(entry))
     names = [base.stated for base in bases]
     for name in names:
         if names.count(name) > 1:
@@ -49,7 +50,8 @@ def _listed(value: Any) -> list[ListedBase]:
     return bases
 
 
-def _base(text: Any) -> ListedBase:
+def _parse_name(text: Any) -> ListedBase:
+    """Parse ``NAME`` or ``NAME@REVISION``; raise `ValueError`, also for anything but a text."""
     name, revision = split_base(text) if isinstance(text, str) else ("", None)
     if not re.fullmatch(_NAME, name, re.ASCII) or ".." in name:
         raise ValueError(f"{text!r} is no name such as timm/resnet18.a1_in1k; write a folder as {{NAME: FOLDER}}")
@@ -61,7 +63,7 @@ def _base(text: Any) -> ListedBase:
 def _local_copy(text: Any, folder: Any) -> ListedBase:
     if not isinstance(folder, str) or not folder:
         raise ValueError(f"the folder of {text} is {folder!r}; write its path")
-    return _base(text).model_copy(update={"folder": folder})
+    return _parse_name(text).model_copy(update={"folder": folder})
 
 
-ListedBases: TypeAlias = Annotated[tuple[ListedBase, ...], Field(max_length=MAX_BASES), BeforeValidator(_listed)]
+ListedBases: TypeAlias = Annotated[tuple[ListedBase, ...], Field(max_length=MAX_BASES), BeforeValidator(_parse_list)]

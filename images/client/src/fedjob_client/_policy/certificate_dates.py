@@ -1,4 +1,7 @@
-"""Explain a server's certificate that is refused for its dates, which no other authority would repair."""
+"""Advise a site whose server's TLS certificate has expired or is not yet valid.
+
+The usual advice for a refused certificate, to name its authority, would not help with these.
+"""
 
 from datetime import datetime
 from typing import Final

@@ -18,6 +18,7 @@ from fedjob_protocol.wire import Name
 
 
 def _text(cell: Any) -> Any:
+    """Turn a scalar of YAML into a tidy text, so that ``[1, yes]`` needs no quotes. pydantic refuses other values."""
     if isinstance(cell, bool):
         return "yes" if cell else "no"
     return spelling(str(cell)) if isinstance(cell, str | int | float) else cell
@@ -40,13 +41,17 @@ class ColumnOffer(ColumnRule):
 
     @model_validator(mode="after")
     def _is_consistent(self) -> Self:
-        if self.categories and self.kind not in (None, Kind.CATEGORY, self._implied_kind()):
+        if not self.categories:
+            return self
+        if self.kind not in (None, Kind.CATEGORY, self._implied_kind()):
             raise ValueError(f"the kind {self.kind} cannot have these categories; write Category, or remove them")
-        if self.categories and len({*map(value_key, self.categories)}) < len(self.categories):
+        distinct = set(map(value_key, self.categories))  # 1, 1.0 and Yes have the same key
+        if len(distinct) < len(self.categories):
             raise ValueError("two categories mean the same value; remove one")
         return self
 
     def _implied_kind(self) -> Kind | None:
+        """Guess the kind: a number if it has only a unit, or if all its categories are numbers, yes or no."""
         if not self.categories:
             return Kind.NUMBER if self.unit else None
         keys = set(map(value_key, self.categories))
@@ -59,9 +64,10 @@ class ColumnOffer(ColumnRule):
         return rule.model_dump(mode="json", by_alias=True, exclude_defaults=True)
 
     def terms(self, listed: Kind | None, min_cell: int) -> ColumnTerms:
-        """Return the description, given the kind that the entry's other parameters state."""
+        """Return the description. ``listed`` is the kind that the data set's ``numeric`` or ``categorical`` gives."""
+        stated_kind = Kind(self.kind) if self.kind else listed
         return ColumnTerms(
-            kind=Kind(self.kind) if self.kind else listed or self._implied_kind(),
+            kind=stated_kind or self._implied_kind(),
             unit=self.unit,
             categories=self.categories,
             rare_below=min_cell if self.allow_rare else 1,
@@ -77,7 +83,7 @@ def by_name(offer: Any) -> dict[str, Any]:
     for name in offer:
         if not isinstance(name, str | int | float):
             raise ValueError(f"{name!r} is no name; put it in quotes, or remove the dashes before columns with rules")  # noqa: TRY004 - for pydantic
-        key = name_key(name)
+        key = name_key(name)  # without differences of letter case and blanks
         if key in seen_keys:
             raise ValueError(f"the column {key!r} is given twice; remove one")
         seen_keys.add(key)

@@ -2,7 +2,8 @@
 
 An *entry* is one data set of the policy, and a *key* is a column's name without differences of spelling. `settled`
 runs when the policy is read. `narrowed` runs for each approved job, which gets only the columns that were on offer at
-its approval. A column that is not offered must not appear in any parameter that a job could get quoted.
+its approval. A column that is not offered is also removed from the entry's other parameters (``model_extra``), because
+a job may see those in an answer or an error message.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -47,13 +48,14 @@ def narrowed(site: SitePolicy, data_name: str, columns: Iterable[str] | None) ->
     if columns is None or data_name not in site.data:
         return site
     data = dict(site.data)
-    names = dict.fromkeys(columns, ColumnOffer())
+    approved = dict.fromkeys(columns, ColumnOffer())
     entry = data.pop(data_name)
-    # An empty offer would stand for all columns, and only a strict table has one. So the data set goes instead.
+    # Only a table of a strict policy can be narrowed, and an empty offer would stand for all columns. In any other
+    # case, and if no column is left, the data set is removed.
     if isinstance(entry, StrictData) and declared_format(site, data_name) == TABLE:
         if not entry.offer:
-            entry = entry.model_copy(update={"offer": names})
-        entry = _limited(entry, set(map(name_key, names)))
+            entry = entry.model_copy(update={"offer": approved})
+        entry = _limited(entry, set(map(name_key, approved)))
         if offered_columns(entry):
             data[data_name] = entry
     return site.model_copy(update={"data": data})
@@ -64,7 +66,8 @@ def settled(entry: SiteData) -> SiteData:
     if not (offer := offered_columns(entry)):
         return entry
     parameters = entry.model_extra or {}
-    keys = {*map(name_key, offer)} - {*map(name_key, parameters.get("ignore", ()))}
+    ignored = set(map(name_key, parameters.get("ignore", ())))
+    keys = set(map(name_key, offer)) - ignored
     if not keys:
         raise ValueError("ignore lists all columns of offer; remove the data set, or offer a column")
     for role in OUTCOME:
@@ -79,7 +82,11 @@ def settled(entry: SiteData) -> SiteData:
 
 
 def with_rules(entry: SiteData) -> SiteData:
-    """Return an entry whose ``recode`` has the rules of its offer; raise `ValueError` if both set the same."""
+    """Copy each offered column's rule, such as a factor, to the entry's ``recode``, where the file's reader finds it.
+
+    Raises:
+        ValueError: Both set the same field of a column.
+    """
     rules: dict[Any, Any] = dict((entry.model_extra or {}).get("recode", {}))
     names_by_key = {name_key(name): name for name in rules}
     for name, column in offered_columns(entry).items():
@@ -94,7 +101,7 @@ def with_rules(entry: SiteData) -> SiteData:
 
 
 def _limited(entry: SiteData, keys: Collection[str]) -> SiteData:
-    """Keep only the columns with these keys, also in the parameters that the survey and its errors quote."""
+    """Keep only the columns with these keys: in the offer, and in the parameters that a job may get to see."""
     update: dict[str, Any] = {}
     for field, columns in {**(entry.model_extra or {}), "offer": offered_columns(entry)}.items():
         if field in ("categorical", "numeric"):

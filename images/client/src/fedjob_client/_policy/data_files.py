@@ -1,7 +1,8 @@
 """Notice that the files of a site's data set are absent or have changed, without reading them.
 
-A federation's agent uses a data set's *version* to update the catalogue, and to retry a job that was refused for its
-rows. A version follows the files' size, times and identity; changes in an object store are not noticed.
+A site's agent uses a data set's *version* to update the description of its data that the federation has, and to retry a
+job that was refused for its rows. A version follows the files' size, times and inode. Changes in an object store are
+not noticed.
 """
 
 import os
@@ -35,7 +36,8 @@ def file_version(file: Path) -> tuple[int, ...] | None:
 def data_version(policy: SitePolicy, name: str) -> str:
     """Return a digest that changes with the local files of a data set."""
     entry = policy.data.get(name, SiteData())
-    test_paths = map((entry.model_extra or {}).get, TEST_PATHS)
+    parameters = entry.model_extra or {}
+    test_paths = [parameters.get(key) for key in TEST_PATHS]
     versions: list[object] = []
     for path in (entry.path, *test_paths):
         if isinstance(path, str) and not is_object_url(path):
@@ -44,7 +46,10 @@ def data_version(policy: SitePolicy, name: str) -> str:
 
 
 def _contents(path: Path) -> Iterator[Path]:
-    """Yield a path and all below it. Subfolders come before files, since a new file also changes its folder."""
+    """Yield a path and all below it.
+
+    The caller may stop early. So subfolders come before files: their times show a new file that is never reached.
+    """
     yield path
     for parent, folders, files in os.walk(path):
         folders.sort()

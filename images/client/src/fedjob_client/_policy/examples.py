@@ -18,20 +18,21 @@ from fedjob_protocol.config import ClientConfig
 
 TEXT_COLUMNS: Final = ("text", "prompt", "answer", "messages")
 _REPEATABLE: Final = frozenset({*TEXT_COLUMNS, "label", "heldOut"})
-"""Parameters that a job may repeat. With another, acceptance would confirm a guess at the names of files or groups."""
+"""Parameters that a job may set to the site's own value. Others may name files or groups, and accepting the job would
+confirm its guess at those."""
 
 
 class ExampleOffer(Offer):
     """The conditions under which a job reads a site's images or texts."""
 
     classes: frozenset[str] = frozenset()
-    """Keys of the classes that the policy lists."""
+    """The classes that the policy lists, in the normalised form in which values are compared."""
     objection: str | None = None
     """Why a site's own trainer may not have the built-in data set. It may still read the files itself."""
 
 
 def class_names(classes: object) -> tuple[str, ...] | None:
-    """Return the parameter ``classes`` as names; ``None`` if it is absent or invalid."""
+    """Return the parameter ``classes`` as names, such as 0, 1, 2 for the count 3; ``None`` if absent or invalid."""
     if type(classes) is int and 0 < classes <= 1000:
         return tuple(map(str, range(classes)))
     if not isinstance(classes, list):
@@ -58,13 +59,13 @@ def example_parameters(site: SitePolicy, wanted: ClientConfig) -> dict[str, Any]
     by_job = set_parameters(wanted.data.parameters)
     by_site = set_parameters(site.data[name].model_extra)
     allowed = {"classes", *(_REPEATABLE & by_site.keys())}
-    if by_job.get("heldOut") in HELD_OUT and not site.strict:
+    if by_job.get("heldOut") in HELD_OUT and not site.strict:  # one of the few shares that any job may choose
         allowed.add("heldOut")
     if forbidden := by_job.keys() - allowed:
         remedy = "move it from the job's parameters to the site's policy"
         raise RefusedError(f"data: only the site may set {min(forbidden)} of {name}; {remedy}")
-    refuse(objections(wanted, site_terms(site), Stage.LABEL))
-    if name not in site.require.record_privacy:  # that rule fixes the classes
+    refuse(objections(wanted, site_terms(site), Stage.LABEL))  # on the purpose for which texts are offered
+    if name not in site.require.record_privacy:  # under differential privacy, only the site's own classes count
         site_classes = by_site.pop("classes", None)
         _check_classes(name, class_names(by_job.get("classes")), class_names(site_classes))
     return merged_parameters(name, by_job, by_site)

@@ -43,12 +43,14 @@ class CodeOutline:
         return module_of(reference or "") in self.modules
 
     def missing(self, least: ImportCertainty) -> list[str]:
-        """Return the libraries with at least this need that are not installed."""
-        return sorted(name for name, need in self.libraries.items() if need >= least and _installed(name) is None)
+        """Return the libraries that are not installed, of those whose import is at least so certain."""
+        imported = [name for name, certainty in self.libraries.items() if certainty >= least]
+        return sorted(name for name in imported if _installed(name) is None)
 
     def check(self) -> None:
         """Raise `RefusedError` if a module has the name of an installed one, or a library is missing."""
-        for top in sorted({module.partition(".")[0] for module in self.modules}):
+        top_level_names = {module.partition(".")[0] for module in self.modules}
+        for top in sorted(top_level_names):
             if top in _OURS or top in sys.stdlib_module_names or _is_taken(top):
                 problem = f"the site has a module {top!r} already, and one would hide the other"
                 raise RefusedError(f"code: {problem}; rename it in the job's code")
@@ -64,6 +66,7 @@ def code_files(folder: Path, digest: str) -> dict[str, bytes]:
     except (OSError, ValueError) as error:
         cause = error.strerror if isinstance(error, OSError) else error
         raise RefusedError(f"code: the archive cannot be used: {cause}; submit the job again") from None
+    # A file must not have the name of a folder or of another file, also where letter case does not count.
     taken = {_folded(str(parent)) for name in files for parent in PurePosixPath(name).parents}
     for name in files:
         if not _is_portable(name) or _folded(name) in taken:
@@ -90,8 +93,8 @@ def write_files(files: Mapping[str, bytes], target: Path) -> None:
 
 def outline(folder: Path, digest: str, config: ClientConfig) -> CodeOutline:
     """Follow the imports of a job's trainer and algorithm through its archive; raise `RefusedError`."""
-    apps = map(config.model.parameters.get, ("clientapp", "serverapp"))
-    entries = (*entry_modules(config.trainer or "", apps), module_of(config.site_algorithm.name))
+    flower_apps = map(config.model.parameters.get, ("clientapp", "serverapp"))
+    entries = (*entry_modules(config.trainer or "", flower_apps), module_of(config.site_algorithm.name))
     return _outline(folder, digest, tuple(filter(None, entries)))
 
 
@@ -100,20 +103,25 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline
     """Walk the imports from the entry modules. A chain of imports is as certain as its least certain link."""
     files = code_files(folder, digest)
     modules = _module_files(files)
-    needs: dict[str, ImportCertainty] = {}
+    certainties: dict[str, ImportCertainty] = {}
     pending = [(entry, ImportCertainty.CERTAIN) for entry in entries if entry in modules]
     while pending:
-        name, need = pending.pop()
-        if not name or needs.get(name, -1) >= need:
+        name, certainty = pending.pop()
+        is_known = name in certainties and certainties[name] >= certainty
+        if not name or is_known:
             continue
-        needs[name] = need
+        certainties[name] = certainty
         package, _, _ = name.rpartition(".")
-        pending.append((package, need))
+        pending.append((package, certainty))  # importing a module imports its package too
         if path := modules.get(name):
-            for imported, import_need in _imports(files[path], path):
-                pending.append((imported, min(need, import_need)))
+            for imported, link_certainty in _imports(files[path], path):
+                pending.append((imported, min(certainty, link_certainty)))
     in_archive = {name.partition("/")[0].removesuffix(".py") for name in files}
-    libraries = {name: need for name, need in needs.items() if "." not in name and name not in in_archive}
+    libraries = {}
+    for name, certainty in certainties.items():
+        is_top_level = "." not in name
+        if is_top_level and name not in in_archive:
+            libraries[name] = certainty
     return CodeOutline(modules=frozenset(modules), libraries=libraries)
 
 
@@ -156,7 +164,7 @@ def _is_taken(top: str) -> bool:
 
 
 def _installed(top: str) -> ModuleSpec | None:
-    """Find a top-level module as a member would, which does not search the folder that it was started in."""
+    """Find a top-level module as the job's process would: without the script's folder that Python puts first."""
     path = sys.path if sys.flags.safe_path else sys.path[1:]
     for finder in sys.meta_path:
         if spec := finder.find_spec(top, path if finder is PathFinder else None):

@@ -2,6 +2,8 @@
 
 A site compares them with the columns that it offers, shows them on the consent screen, and holds each later task to
 them. Columns are given as *keys*: their names without differences of spelling. No file is read.
+
+A job names columns in ``data.parameters``, in ``privacy.columns``, or through its workload, as in a study's formula.
 """
 
 from collections.abc import Callable, Collection
@@ -19,7 +21,7 @@ def visible_columns(data: DataConfig) -> tuple[str, ...] | None:
     offer = offer_of(data)
     if offer is None or offer.strict is None or offer.strict.offered is None:
         return None
-    return tuple(sorted(filter(offer.strict.shows, offer.strict.offered)))
+    return tuple(sorted(key for key in offer.strict.offered if offer.strict.shows(key)))
 
 
 def check_named(wanted: ClientConfig, offered: Collection[str]) -> None:
@@ -31,45 +33,53 @@ def check_named(wanted: ClientConfig, offered: Collection[str]) -> None:
 
 def named_columns(config: ClientConfig) -> frozenset[str]:
     """Return the columns that a job needs by name."""
-    named = _declared(config) | _listed(config, *OUTCOME, "categorical", "numeric", "reference")
-    if use := policy_of(config).column_use(config):
-        named |= use.keys
+    named = _privacy_columns(config) | _in_parameters(config, *OUTCOME, "categorical", "numeric", "reference")
+    if of_workload := policy_of(config).column_use(config):
+        named |= of_workload.keys
     return named
 
 
 def names_outcome(config: ClientConfig) -> bool:
     """Return whether a job gives its outcome by name, and not by its position in the file."""
-    if policy_of(config).column_use(config) is not None:
+    workload_selects_columns = policy_of(config).column_use(config) is not None
+    if workload_selects_columns:
         return True
     parameters = config.data.parameters
-    return isinstance(parameters.get("label", parameters.get("event")), str)
+    outcome = parameters.get("label", parameters.get("event"))
+    return isinstance(outcome, str)
 
 
 def column_filter(config: ClientConfig) -> Callable[[str], bool]:
     """Return a test for whether a job's own settings let it use a column."""
-    ignored = _listed(config, "ignore")
+    ignored = _in_parameters(config, "ignore")
     only = fixed_columns(config)
-    return lambda key: key not in ignored and (only is None or key in only)
+
+    def may_use(key: str) -> bool:
+        if key in ignored:
+            return False
+        return only is None or key in only
+
+    return may_use
 
 
 def fixed_columns(config: ClientConfig) -> frozenset[str] | None:
     """Return the only columns that a job uses; ``None`` if it takes whatever a site offers."""
-    use = policy_of(config).column_use(config)
-    if use is not None and not use.takes_all:
-        return use.keys
-    if _declared(config):
+    of_workload = policy_of(config).column_use(config)
+    if of_workload is not None and not of_workload.takes_all:
+        return of_workload.keys
+    if _privacy_columns(config):
         return named_columns(config)
     return None
 
 
-def _declared(config: ClientConfig) -> frozenset[str]:
+def _privacy_columns(config: ClientConfig) -> frozenset[str]:
     """Return the columns in the job's ``privacy.columns``."""
     if config.privacy is None:
         return frozenset()
     return frozenset(name_key(column.name) for column in config.privacy.columns or ())
 
 
-def _listed(config: ClientConfig, *parameters: str) -> frozenset[str]:
+def _in_parameters(config: ClientConfig, *parameters: str) -> frozenset[str]:
     """Return the names in some parameters of the data. A number may be a position, which only the reader can tell."""
     names: list[object] = []
     for parameter in parameters:

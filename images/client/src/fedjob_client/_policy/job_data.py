@@ -1,9 +1,10 @@
 """Replace the name of a job's data set by the site's file, and merge the parameters of job and site.
 
-This is the part of a job's admission that only the site can do, since the catalogue has neither paths nor the site's
+This is the part of a job's admission that only the site can do, since the coordinator sees neither paths nor the site's
 parameters. The *reader* is the built-in data set that reads the file, such as ``table``. The result carries an `Offer`,
 which tells the reader which parameters come from the site and which from the job. A job's parameters may be guesses
-about the rows, so the reader must not confirm them.
+about the rows, so the reader must not confirm them. A *strict* policy may list the only columns that jobs see; the
+others are *withheld*. The site's parameters are the further keys of its entry for the data set, ``model_extra``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -44,9 +45,13 @@ _FILE_LAYOUT: Final = frozenset({"columns", "delimiter", "decimal", "encoding"})
 
 
 def check_named_columns(site: SitePolicy, wanted: ClientConfig) -> None:
-    """In a federation, refuse a guess at a withheld column before any rule compares it with the policy."""
+    """In a federation, refuse a job that names a column which is not offered.
+
+    This comes first, since the answer of a later rule could show whether a withheld column of that name exists.
+    """
     name = wanted.data.name
-    if not isinstance(site, JobPolicy) or name not in site.data:
+    is_in_federation = isinstance(site, JobPolicy)
+    if not is_in_federation or name not in site.data:
         return
     offered = column_terms(site, name)
     if not offered:
@@ -86,7 +91,8 @@ def _file_parameters(site: SitePolicy, wanted: ClientConfig, reader: str) -> dic
     if reader == CSV:
         check_csv_parameters(name, by_job)
     if site.strict and reader in (CSV, TABLE):
-        chosen_layout = _offer(site, wanted).chosen & _FILE_LAYOUT
+        set_only_by_job = _offer(site, wanted).chosen
+        chosen_layout = set_only_by_job & _FILE_LAYOUT
         if chosen_layout:
             raise reserved_error(min(chosen_layout), name)
     if reader != TABLE or site.statistics is None:
@@ -94,11 +100,15 @@ def _file_parameters(site: SitePolicy, wanted: ClientConfig, reader: str) -> dic
     if site.strict and wanted.trainer is None:
         # The reader refuses a withheld label like an absent one, so the job cannot tell that the column exists.
         return merged_table_parameters(name, by_job, by_site)
-    return table_parameters(name, by_job, by_site)
+    return table_parameters(name, by_job, by_site)  # the same, but it refuses a withheld label here
 
 
 def _example_data(site: SitePolicy, wanted: ClientConfig, reader: str) -> DataConfig:
-    """Return images or texts. For the site's own trainer, they may also be any files with such a name."""
+    """Return the data of a job on ``images`` or ``texts``.
+
+    A policy may also use these names for any files that the site's own trainer reads. A job with that trainer is not
+    held to the rules of the built-in data set, unless the trainer asks for it.
+    """
     name = wanted.data.name
     entry = site.data[name]
     by_site = entry.model_extra or {}
@@ -124,7 +134,8 @@ def _offer(site: SitePolicy, wanted: ClientConfig) -> Offer:
     label = by_site.get("event", by_site.get("label"))
     strict_terms = None
     if site.strict:
-        strict_terms = _strict_terms(site, name, by_site.get("ignore", ()), by_job.get("ignore"))
+        withheld = by_site.get("ignore", ())
+        strict_terms = _strict_terms(site, name, withheld, ignored_by_job=by_job.get("ignore"))
     return Offer(
         own=frozenset(by_site),
         chosen=frozenset(by_job.keys() - by_site.keys()),
@@ -163,7 +174,7 @@ def _min_cell(site: SitePolicy, name: str) -> int:
     if site.statistics is not None:
         return 1 if site.statistics.allow_small_groups else site.statistics.min_cell
     if site.strict or site.require.has_secure_rule:
-        return Disclosure().min_cell
+        return Disclosure().min_cell  # the default
     return 1
 
 

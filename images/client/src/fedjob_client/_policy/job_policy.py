@@ -2,8 +2,8 @@
 
 In a federation, the site's *agent* gets a person's approval for each job, and records it as a *mandate*. It then starts
 a *member*, a client process for that job alone. `under_mandate` gives that member's policy: only the approved columns,
-the keys that the site has confirmed, and the classes in the approved code. A policy that relies on an agent accepts no
-job without one.
+the other sites' public keys that it has confirmed for secure aggregation, and the trainer and algorithm in the approved
+code. A policy that relies on an agent accepts no job without one.
 """
 
 from typing import Any
@@ -23,6 +23,7 @@ class JobPolicy(SiteFile):
     mandate: Mandate | None = None
     """``None`` in a check, which sends nothing."""
     waives_secure_sums: bool = False
+    """True if the site has agreed to jobs without secure aggregation, since its federation has only two sites."""
 
 
 def mandate_of(site: SitePolicy) -> Mandate | None:
@@ -55,7 +56,8 @@ def under_mandate(site: SitePolicy, mandate: Mandate) -> JobPolicy:
     fields = dict(site) | _with_code(site, mandate)
     fields["require"] = _with_keys(site.require, mandate)
     if site.statistics and site.statistics.allow_site_estimates is None and not site.require.has_secure_rule:
-        # The default follows from the site's demand, and not from the keys of one job.
+        # By default, a site's own estimates may leave unless it demands secure aggregation. The keys that were just
+        # added look like such a demand, so the default is fixed here, from the original policy.
         fields["statistics"] = site.statistics.model_copy(update={"allow_site_estimates": True})
     return JobPolicy.model_construct(**fields, mandate=mandate, waives_secure_sums=mandate.waives_secure_sums)
 
@@ -83,7 +85,10 @@ def _with_code(site: SitePolicy, mandate: Mandate) -> dict[str, Any]:
     config = mandate.config
     code = outline(mandate.folder, digest, config)
     code.check()
-    return {
-        "trainers": (*site.trainers, *filter(code.has, [config.trainer])),
-        "algorithms": (*site.algorithms, *filter(code.has, [config.site_algorithm.name])),
-    }
+    trainers = site.trainers
+    if config.trainer is not None and code.has(config.trainer):
+        trainers = (*trainers, config.trainer)
+    algorithms = site.algorithms
+    if code.has(config.site_algorithm.name):
+        algorithms = (*algorithms, config.site_algorithm.name)
+    return {"trainers": trainers, "algorithms": algorithms}

@@ -17,7 +17,7 @@ def appending_alone(file: Path) -> Iterator[BinaryIO]:
     # Where possible, the lock is on the file itself: its folder may be read-only.
     separate_lock = nullcontext() if IS_UNIX else FileLock(f"{file}.lock")
     with separate_lock, file.open("a+b") as stream:
-        if sys.platform != "win32" and IS_UNIX:
+        if sys.platform != "win32" and IS_UNIX:  # type checkers understand only the first test
             import fcntl  # noqa: PLC0415 - not available on Windows
 
             with suppress(OSError):  # a file system without locks still serves a single client
@@ -26,7 +26,10 @@ def appending_alone(file: Path) -> Iterator[BinaryIO]:
 
 
 def first_value(file: Path, value: bytes) -> bytes:
-    """Store a private value unless the file has one of that length; return the stored one. Raises `OSError`."""
+    """Return the first value that any process has stored in a file, which may be this one. Raises `OSError`.
+
+    Content of another length is from an interrupted write, and is replaced. Only the owner can read a new file.
+    """
     if file.exists():
         stored = file.read_bytes()
         if len(stored) == len(value):  # return before locking: the file may be read-only

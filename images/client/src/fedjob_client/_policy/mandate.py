@@ -1,7 +1,8 @@
 """The *mandate*: a site's record of what it has approved for one job of its federation.
 
 The site's agent writes it to a file, and starts a *member*, a client process for that job alone. The member compares
-the job and each of its tasks with the mandate's *analysis*, so a server cannot ask for more than a person has seen.
+the job and each of its tasks with the mandate's *analysis*: all that the job may ask of the site. So a server cannot
+ask for more than a person has seen.
 """
 
 from collections.abc import Iterator
@@ -32,9 +33,9 @@ class Mandate(Message):
     folder: Path
     """The job's folder at the site, for all that parallel jobs must not share."""
     rule: SecureRule | None
-    """The confirmed keys, for a job with secure sums at a site whose policy lists no parties itself."""
+    """The sites' confirmed public keys, for a job with secure sums at a site whose policy lists none itself."""
     columns: tuple[str, ...] | None = None
-    """Keys of the columns that the policy offered at the approval. Others do not exist for this job."""
+    """The normalised names of the columns that were on offer at the approval. Others do not exist for this job."""
     waives_secure_sums: bool = False
     """True if the site has agreed to plain jobs, since its federation has only two sites."""
     policy: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
@@ -47,9 +48,10 @@ class Mandate(Message):
 
 
 def state_name(config: ClientConfig) -> str:
-    """Return the name of the folder, in the state directory, for what a job's trainer, algorithm and party keep.
+    """Return the name of the folder, in the state directory, for all that a job keeps between its rounds.
 
-    The hub chooses a job's id. So the name is not the id, and only a job that continues the same training gets it too.
+    The federation's server chooses a job's id, and could repeat one to reach another job's state. So the name also
+    depends on model, data, trainer and privacy.
     """
     digest = digest_of("state", config.job_uid, config.model, config.data, config.trainer, config.privacy)
     return STATE_PREFIX + digest[-32:]
@@ -70,5 +72,5 @@ def _differences(path: str, old: object, new: object) -> Iterator[tuple[str, tup
                 yield from _differences(inner, old[key], new[key])
             else:
                 yield inner, (old.get(key), new.get(key))
-    elif digest_of("value", old) != digest_of("value", new):  # for Python, true equals 1
+    elif digest_of("value", old) != digest_of("value", new):  # a plain != would take true and 1 for the same
         yield path, (old, new)

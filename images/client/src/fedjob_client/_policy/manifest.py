@@ -92,8 +92,9 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, ClientCon
         raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
     for wanted in configs:
         try:
-            naming = ClientConfig.naming(_algorithm(site, _named_algorithm(spec, wanted)))
-            yield wanted.group, permitted(site, wanted.model_copy(update=naming))
+            algorithm = _with_allowed_traits(site, _named_algorithm(spec, wanted))
+            algorithm_fields = ClientConfig.naming(algorithm)
+            yield wanted.group, permitted(site, wanted.model_copy(update=algorithm_fields))
         except ClientError as error:
             yield wanted.group, error
 
@@ -106,17 +107,22 @@ def _named_algorithm(spec: _Spec, config: ClientConfig) -> StrategySettings:
     return StrategySettings(**dict(spec.strategy))
 
 
-def _algorithm(site: SitePolicy, settings: StrategySettings) -> StrategySettings:
-    """Fill in the traits as `fedjob run` would, but import only what the site allows."""
+def _with_allowed_traits(site: SitePolicy, settings: StrategySettings) -> StrategySettings:
+    """Fill in an algorithm's *traits*, such as whether sites run a part of it.
+
+    They are read from its class, as `fedjob run` would do. But only an algorithm that the site allows is imported.
+    """
     name = settings.name
     if name in STRATEGIES or settings.traits is not None:
         return settings
     if name not in site.algorithms:
         unknown = "the manifest has no spec.strategy.traits to say whether sites run a part of it"
         problem = f"algorithms: {name!r} is not allowed here, and {unknown}; allow it, or ask for the traits"
-        if module_of(name):
+        is_class_reference = bool(module_of(name))
+        if is_class_reference:
             raise RefusedError(problem)
-        _log.warning("%s; assuming that it takes plain updates", problem)  # as all released entry points do
+        # It is a plugin's name. The plugins of earlier releases all run at the server alone.
+        _log.warning("%s; assuming that it takes plain updates", problem)
         return settings
     from fedjob_protocol._steps.loading import with_traits  # noqa: PLC0415 - imports NumPy
 
@@ -127,9 +133,11 @@ def _algorithm(site: SitePolicy, settings: StrategySettings) -> StrategySettings
 
 
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
+    """Return the configuration of a group's first client, with placeholders for the names."""
     data = dict(effective_data(spec.data, group.data))
-    is_surveyed = group.trainer is None and data["name"] in (TABLE, model_traits(spec.model.name).data_set)
-    if is_surveyed and group.data is not None:
+    # With a built-in model on a table, images or texts, a group's parameters add to the job's; else they replace them.
+    merges_parameters = group.trainer is None and data["name"] in (TABLE, model_traits(spec.model.name).data_set)
+    if merges_parameters and group.data is not None:
         data["parameters"] = united_parameters(spec.data, group.data)
     if partition := data["partition"]:
         data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}

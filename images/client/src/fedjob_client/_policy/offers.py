@@ -3,6 +3,9 @@
 An *entry* is one item of ``data`` in the site's policy: a path, and parameters that the site fixes. Its *reader*, or
 format, is the built-in data set for it, such as ``table``. A job may choose the analysis. It may not choose how the
 file is read, because that could single out rows. These functions run when a job is admitted, and read no row.
+
+The site's parameters are the entry's ``model_extra``. ``csv`` reads only numbers. ``table`` reads any columns, but
+needs a policy that allows ``statistics``. A *strict* policy may list a table's only visible columns in ``offer``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -44,10 +47,11 @@ def declared_format(site: SitePolicy, name: str) -> str:
     entry = site.data[name]
     if site.strict and entry.name is None and getattr(entry, "offer", None):
         return TABLE
-    reader = entry.name or FORMATS.get(PurePath(entry.path or "").suffix, name)
+    extension = PurePath(entry.path or "").suffix
+    reader = entry.name or FORMATS.get(extension, name)
     if entry.name is None and reader == CSV:
         is_called_table = name == TABLE and site.statistics is not None
-        if is_called_table or _only_of(TABLE, CSV, entry.model_extra or {}):
+        if is_called_table or _needs_reader(TABLE, entry.model_extra or {}, instead_of=CSV):
             return TABLE
     return reader
 
@@ -71,6 +75,7 @@ def is_built_in(site: SitePolicy, name: str) -> bool:
         return reader in DATA_SETS
     if site.strict and site.data[name].name is not None:
         return True
+    # The entry is meant for ours if the policy allows a built-in model that reads such data.
     models = (trainer.removeprefix(BUILT_IN) for trainer in site.trainers if trainer.startswith(BUILT_IN))
     return any(model_traits(model).data_set == reader for model in models)
 
@@ -90,14 +95,17 @@ def format_for(site: SitePolicy, wanted: ClientConfig) -> str:
     entry = site.data[name]
     reader = declared_format(site, name)
     refuse(format_objections(wanted, data_terms(site, name)))
-    if wanted.trainer is not None or model_traits(wanted.model.name).data_set:
+    if wanted.trainer is not None:
+        return reader
+    takes_images_or_texts = bool(model_traits(wanted.model.name).data_set)
+    if takes_images_or_texts:
         return reader
 
     parameters = [*wanted.data.parameters, *(entry.model_extra or {})]
     is_undecided = reader not in DATA_SETS or reader in EXAMPLES
     if entry.name is None and entry.path is not None and is_undecided:
         reader = _format_by_path(site, name, entry.path, parameters)
-    if reader == CSV and (not wanted.traits.trains or _only_of(TABLE, CSV, parameters)):
+    if reader == CSV and _needs_table(wanted, parameters):
         if entry.name is not None:
             raise RefusedError(f"data: the job needs {name} as a table; set `name: table` for it in the site's policy")
         reader = TABLE
@@ -107,15 +115,21 @@ def format_for(site: SitePolicy, wanted: ClientConfig) -> str:
     return reader
 
 
+def _needs_table(wanted: ClientConfig, parameters: Iterable[str]) -> bool:
+    """Return whether ``csv`` cannot serve a job: it computes statistics, or has a parameter of tables."""
+    return not wanted.traits.trains or _needs_reader(TABLE, parameters, instead_of=CSV)
+
+
 def _format_by_path(site: SitePolicy, name: str, path: str, parameters: Iterable[str]) -> str:
     """Choose the reader of an entry that names none; raise `RefusedError` for a folder that no reader may open."""
     is_folder = path.endswith("/") or Path(path).is_dir()
     # Without strict, the policy may be from a release in which only the site's own trainer could read a folder.
-    if is_folder and not (site.strict and site.statistics and has_parquet(path)):
+    may_read_folder = site.strict and site.statistics is not None
+    if is_folder and not (may_read_folder and has_parquet(path)):
         raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
     if by_extension := FORMATS.get(PurePath(path).suffix.lower()):
         return by_extension
-    if site.statistics is None or _only_of(CSV, TABLE, parameters):
+    if site.statistics is None or _needs_reader(CSV, parameters, instead_of=TABLE):
         return CSV
     return TABLE
 
@@ -157,8 +171,9 @@ def table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]
         RefusedError: The job sets what only the site may, or predicts a column that the site withholds.
     """
     parameters = merged_table_parameters(name, asked, own)
+    withheld = own.get("ignore") or ()
     for key in OUTCOME:
-        if asked.get(key) is not None and name_key(asked[key]) in map(name_key, own.get("ignore") or ()):
+        if asked.get(key) is not None and name_key(asked[key]) in map(name_key, withheld):
             raise RefusedError(f"data: the site does not offer the column that is the {key} of {name}; choose another")
     return parameters
 
@@ -170,7 +185,7 @@ def merged_table_parameters(name: str, by_job: Mapping[str, Any], by_site: Mappi
     allowed = {*ANALYSIS, *site_parameters}
     if job_parameters.get("heldOut") in HELD_OUT:
         allowed.add("heldOut")
-    # Renaming the columns would turn the site's rules on some columns to others.
+    # `columns` renames the file's columns. If the site has rules for some by name, a job could dodge them that way.
     if site_parameters.keys().isdisjoint({*OUTCOME, "ignore", *_SITE_ONLY}):
         allowed.add("columns")
     if forbidden := (job_parameters.keys() & _fields(TABLE)) - allowed:
@@ -188,9 +203,10 @@ def merged_table_parameters(name: str, by_job: Mapping[str, Any], by_site: Mappi
     return merged
 
 
-def _only_of(reader: str, other: str, parameters: Iterable[str]) -> bool:
-    """Return whether one of the parameters is known to ``reader``, but not to the ``other`` reader."""
-    return not (_fields(reader) - _fields(other)).isdisjoint(map(to_camel, parameters))
+def _needs_reader(reader: str, parameters: Iterable[str], *, instead_of: str) -> bool:
+    """Return whether one of the parameters is known to ``reader``, but not to the other one."""
+    exclusive = _fields(reader) - _fields(instead_of)
+    return any(to_camel(parameter) in exclusive for parameter in parameters)
 
 
 def _fields(reader: str) -> set[str]:

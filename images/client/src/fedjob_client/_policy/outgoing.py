@@ -11,7 +11,8 @@ from fedjob_client._policy.audit import Proof, TaskKind
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.config import ClientConfig
 
-_RULES: Final = frozenset({Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT, Reason.SEAL_BROKEN})
+_REFUSAL_REASONS: Final = frozenset({Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT, Reason.SEAL_BROKEN})
+"""The reasons that the log shows as the site's refusal, and not as an error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,10 +22,13 @@ class Outgoing:
     task: TaskKind
     round: int | None = None
     refused: str | None = None
+    """The rule, if the task was not allowed."""
     error: str | None = None
     sent_bytes: int = 0
     privacy: Proof | None = None
+    """How those bytes are protected, such as the parties of a secure sum."""
     told: Mapping[str, Any] | None = None
+    """The content of the message, without its large or secret fields."""
     reason: str | None = None
     """The reason code of a refused task. It is not in the line."""
     subject: Mapping[str, Any] | None = None
@@ -32,12 +36,12 @@ class Outgoing:
 
     def failing(self, reason: str, message: str) -> Self:
         """Return the description of a failure of this task."""
-        if reason in _RULES:
+        if reason in _REFUSAL_REASONS:
             return replace(self, refused=message, reason=reason)
         return replace(self, error=f"{reason}: {message}")
 
     def with_body(self, size: int) -> Self:
-        """Return the description of an upload of so many bytes. A status has no figures, so they do not count."""
+        """Return the description of an upload of so many bytes. A status holds no data, so its bytes do not count."""
         return self if self.task == "status" else replace(self, sent_bytes=size)
 
 
@@ -46,7 +50,7 @@ OTHER: Final = Outgoing(task="other")
 
 
 def round_task(config: ClientConfig) -> TaskKind:
-    """Return the word for the rounds of a job. The line ``join`` names its algorithm."""
+    """Return the kind of task under which the log lists a job's rounds."""
     if config.traits.trains:
         return "train"
     if config.traits.fits_regression:
@@ -55,5 +59,5 @@ def round_task(config: ClientConfig) -> TaskKind:
 
 
 def training_in(config: ClientConfig, number: int) -> Outgoing:
-    """Return the description of a job's work in a round."""
-    return Outgoing(task=round_task(config) if number else "init", round=number)
+    """Return the description of a job's work in a round. Round 0 creates the initial model."""
+    return Outgoing(task="init" if number == 0 else round_task(config), round=number)

@@ -48,16 +48,19 @@ def _bytes(value: Any) -> Any:
     if not isinstance(value, str):
         return value
     if match := re.fullmatch(r"(\d{1,15})(Ki|Mi|Gi|k|M|G|)", value):
-        return int(match[1]) * _UNITS[match[2]]
+        number, unit = match.groups()
+        return int(number) * _UNITS[unit]
     raise ValueError("expected a number of bytes, or a size such as 64Mi")
 
 
 def algorithm_name(given: str) -> str:
     """Return the name by which jobs ask for an entry of ``algorithms``; raise `ValueError` if none could."""
     name = given.removeprefix(BUILT_IN)
-    if name not in TRAITS and name != given:
+    is_built_in = name in TRAITS
+    if given.startswith(BUILT_IN) and not is_built_in:
         raise ValueError(f"{name} is not built in; correct the name")
-    if name in TRAITS and not TRAITS[name].has_site_code and name != PLAIN_UPDATES:
+    runs_only_at_server = is_built_in and not TRAITS[name].has_site_code
+    if runs_only_at_server and name != PLAIN_UPDATES:
         raise ValueError(f"a site cannot tell {name} from other strategies with plain updates; write {PLAIN_UPDATES}")
     if not re.fullmatch(r"[-\w.]+(:[\w.]+)?", name):
         raise ValueError(f"{given!r} is neither a name nor module:Class; list each algorithm as spec.strategy names it")
@@ -115,8 +118,11 @@ class Allowance(StrEnum):
     """A leak that a site accepts although it demands privacy; see docs/consortium/require-privacy.md."""
 
     CHANGING_ROSTER = sum_rules.CHANGING_ROSTER
+    """A secure sum may lack some of the listed sites, so the difference of two sums may show one site."""
     UNEQUAL_WEIGHTS = sum_rules.UNEQUAL_WEIGHTS
+    """Updates are weighted by their numbers of examples, so a sum may show small values of one."""
     EXACT_EVALUATION = "ExactEvaluation"
+    """Models are evaluated without noise."""
 
 
 class SecureRule(Message):
@@ -142,7 +148,7 @@ class _FederationRule(Message):
 
 
 class RecordRule(Message):
-    """The budget of one data set, across all jobs and servers."""
+    """The budget of differential privacy for the rows of one data set, across all jobs and servers."""
 
     epsilon: Annotated[float, Field(gt=0, le=1e6)]
     delta: Annotated[float, Field(ge=1e-30, le=0.1)] = 1e-5
@@ -216,7 +222,8 @@ class SitePolicy(Message):
 
     def shown_report(self, report: TrainingReport) -> TrainingReport:
         """Return a report of a training with the metrics that the server may learn."""
-        if self.report.metrics is None and report.notices != ():
+        has_empty_notices = report.notices == ()  # these are sent as None
+        if self.report.metrics is None and not has_empty_notices:
             return report
         epochs = tuple(self.shown(epoch) for epoch in report.epochs)
         tells_loss = self.report.metrics is None or any(map(is_loss, self.report.metrics))
@@ -231,7 +238,7 @@ class SiteFile(SitePolicy):
     """A policy from a file."""
 
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton")
-    """By default, those that a policy allowed before it could list any."""
+    """The default has those that ran before policies had this field, so an old file allows nothing new."""
 
     is_complete: ClassVar[bool] = True
 

@@ -3,6 +3,9 @@
 A mistake must never drop a rule silently, so unknown and repeated keys are errors. Paths become absolute, relative to
 the file. A client reads its policy once with `read_site`. A federation's agent reads it whenever it changes, with
 `read_rules`, and the commands that edit a policy check the result with `edited_policy`.
+
+An *entry* is one data set of the policy, and its *reader* the built-in data set that reads its file. A *base* is a
+pretrained model. A *strict* policy may list in an entry's ``offer`` the only columns that jobs see.
 """
 
 import logging
@@ -48,7 +51,8 @@ class PolicyLoader(BoundedLoader):
                 fail_at(key, f'"{key.value}" is given twice; the first is in line {lines[key.value]}')
             lines[key.value] = key.start_mark.line + 1
             is_bare = value.value == "" and value.tag == "tag:yaml.org,2002:null"
-            if self._depth == 1 and key.value == "statistics" and is_bare:
+            is_top_level = self._depth == 1
+            if is_top_level and key.value == "statistics" and is_bare:
                 node.value[position] = key, yaml.MappingNode(self.DEFAULT_MAPPING_TAG, [])
         return node
 
@@ -86,6 +90,11 @@ def parse_policy(text: str) -> Any:
 
 
 def _validated(document: Any, file: Path) -> SitePolicy:
+    """Check a parsed file against the schema; raise `SettingsError`. A policy with ``approval`` is strict by default.
+
+    The schema holds a ``secureAggregation`` that names a federation as ``federationRule``. That name is internal, so
+    neither a file nor a message may have it.
+    """
     try:
         site = SiteFile.model_validate(document or {})
         is_strict_by_default = site.approval is not None and "strict" not in site.model_fields_set
@@ -108,11 +117,11 @@ def edited_policy(document: Any, file: Path) -> SitePolicy:
     """
     site = _rules_of(document, file)
     if absent_paths(site):
-        _check_paths(site, file, tolerated=_stored_paths(file))
+        _check_paths(site, file, tolerated=_already_absent_paths(file))
     return site
 
 
-def _stored_paths(file: Path) -> set[str]:
+def _already_absent_paths(file: Path) -> set[str]:
     """Return the absent paths of the policy in a file; none if there is no valid policy."""
     try:
         return set(absent_paths(read_rules(file)))
@@ -174,7 +183,8 @@ def check_record_rules(site: SitePolicy) -> None:
 
 
 def _files(entry: SiteData) -> list[Path]:
-    paths = (entry.path, *map((entry.model_extra or {}).get, TEST_PATHS))
+    parameters = entry.model_extra or {}
+    paths = [entry.path, *(parameters.get(key) for key in TEST_PATHS)]
     return [Path(path).resolve() for path in paths if isinstance(path, str)]
 
 
@@ -201,7 +211,8 @@ def _resolved(site: SitePolicy, name: str, file: Path) -> SiteData:
     if entry.path is not None and not is_object_url(entry.path):
         paths["path"] = str((file.parent / entry.path).resolve())
     try:
-        return settled(entry).model_copy(update=paths)
+        consistent = settled(entry)  # its other parameters agree with its offer
+        return consistent.model_copy(update=paths)
     except ValueError as error:
         raise SettingsError(f"{where}: {error}") from None
 

@@ -1,4 +1,4 @@
-"""Choose the proxy through which a member reaches its server, by ``HTTPS_PROXY`` and ``NO_PROXY``.
+"""Choose the proxy through which a site's client reaches its server, by ``HTTPS_PROXY`` and ``NO_PROXY``.
 
 aiohttp's ``trust_env`` would also send passwords from ``.netrc`` to the server, and unencrypted tokens to a proxy.
 """
@@ -29,22 +29,27 @@ def proxies_for(servers: Iterable[str], environment: Mapping[str, str]) -> dict[
         SettingsError: A proxy is needed, and its address cannot be used.
     """
     address = environment.get("https_proxy", environment.get("HTTPS_PROXY", "")).strip()
-    exceptions = environment.get("no_proxy", environment.get("NO_PROXY", "")).lower().replace(",", " ").split()
-    return {
-        url.rstrip("/"): _proxy(address)
-        for url in servers
-        if address and url.startswith("https://") and not any(_covers(entry, url) for entry in exceptions)
-    }
+    if not address:
+        return {}
+    no_proxy = environment.get("no_proxy", environment.get("NO_PROXY", ""))
+    exceptions = no_proxy.lower().replace(",", " ").split()
+    proxies = {}
+    for url in servers:
+        if url.startswith("https://") and not any(_covers(entry, url) for entry in exceptions):
+            proxies[url.rstrip("/")] = _proxy(address)
+    return proxies
 
 
 def _covers(entry: str, url: str) -> bool:
     """Return whether an entry of ``NO_PROXY`` applies: ``*``, a network, or a host or domain with an optional port."""
     parts = urlsplit(url)
     host = (parts.hostname or "").rstrip(".")
-    name = entry.removesuffix(f":{parts.port or 443}").lstrip("*").strip(".[]")
-    with suppress(ValueError):
+    without_port = entry.removesuffix(f":{parts.port or 443}")  # another port stays, so that nothing matches
+    name = without_port.lstrip("*").strip(".[]")  # as in *.example.org and [::1]
+    with suppress(ValueError):  # one of the two is a name, and no address
         return ipaddress.ip_address(host) in ipaddress.ip_network(name, strict=False)
-    return entry == "*" or f".{host}".endswith(f".{name}")
+    is_in_domain = host == name or host.endswith(f".{name}")
+    return entry == "*" or is_in_domain
 
 
 def _proxy(address: str) -> Proxy:

@@ -34,18 +34,19 @@ class RecordDemand(Message):
     """The name of the data set in the policy."""
     rule: RecordRule
     numeric: frozenset[str] = frozenset()
-    """Keys of the columns of numbers that a job may use; `categorical` has those of categories."""
+    """The normalised names (keys) of the numeric columns that a job may use; `categorical` has the others."""
     categorical: frozenset[str] = frozenset()
 
     def check_column(self, key: str, *, is_category: bool) -> None:
         """Raise `RefusedError` unless the site lists a column with this kind, whatever the file has."""
-        if key not in (self.categorical if is_category else self.numeric):
+        listed = self.categorical if is_category else self.numeric
+        if key not in listed:
             kind = "categorical" if is_category else "numeric"
             raise RefusedError(f"{RULE}: the site does not list the column {key!r} in {kind} of {self.data}")
 
 
 class DemandingConfig(ClientConfig):
-    """A permitted job with the site's rule, which so reaches every task. A server cannot send this field."""
+    """A permitted job that carries the site's rule to each of its tasks. A server cannot send this field."""
 
     record_demand: RecordDemand
 
@@ -66,7 +67,7 @@ def with_record_demand(site: SitePolicy, wanted: ClientConfig, allowed: ClientCo
     if rule is None:
         return allowed
     refuse(objections(wanted, site_terms(site), Stage.RECORDS))
-    assert wanted.privacy is not None
+    assert wanted.privacy is not None  # a job without differential privacy has just been refused
 
     by_site = set_parameters(site.data[name].model_extra) if name in site.data else {}
     for key, value in set_parameters(wanted.data.parameters).items():
@@ -83,12 +84,20 @@ def with_record_demand(site: SitePolicy, wanted: ClientConfig, allowed: ClientCo
     return DemandingConfig.model_construct(**dict(allowed), record_demand=demand)
 
 
+def _fixes_outcome(by_site: Mapping[str, Any], numeric: frozenset[str]) -> bool:
+    """Return whether the site's parameters name the label, and either give its classes or declare it a number."""
+    if "label" not in by_site:
+        return False
+    if by_site.get("classes") or by_site.get("positive"):
+        return True
+    return name_key(by_site["label"]) in numeric
+
+
 def _with_columns(demand: RecordDemand, by_site: Mapping[str, Any], offered: Mapping[str, ColumnTerms]) -> RecordDemand:
     """Add the columns of a table whose kinds the policy states; raise `RefusedError` if it leaves too much open."""
     numeric = frozenset(map(name_key, by_site.get("numeric", ())))
     categorical = frozenset(map(name_key, by_site.get("categorical", ())))
-    has_fixed_classes = by_site.get("classes") or by_site.get("positive")
-    if "label" not in by_site or not (has_fixed_classes or name_key(by_site["label"]) in numeric):
+    if not _fixes_outcome(by_site, numeric):
         remedy = "its policy needs label, and classes, positive or the label in numeric"
         raise RefusedError(f"{RULE}: the site has not fixed the outcome of {demand.data}; {remedy}")
     if by_site.get("missing") == "Drop":

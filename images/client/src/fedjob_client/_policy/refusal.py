@@ -7,7 +7,9 @@ from fedjob_protocol._policy.terms import Objection
 
 
 def refuse(objections: Iterable[Objection]) -> None:
-    """Raise the first objection, if there is one. Its advice is left out, since that may quote the policy.
+    """Raise the first objection, if there is one.
+
+    The server gets the message. So the objection's advice for the site is left out, since it may quote the policy.
 
     Raises:
         RefusedError: The policy does not allow the job.

@@ -1,6 +1,7 @@
 """Extract a site's *terms* from its policy: the plain facts that the rules in `fedjob_protocol._policy` read.
 
-The coordinator builds the same structure from the catalogue, which is why those rules do not take the policy itself.
+The coordinator builds the same structure from what the sites have published, to foresee their refusals. That is why
+those rules do not take the policy itself.
 """
 
 from fedjob_client._datasets.disclosure import Disclosure
@@ -38,7 +39,7 @@ def training_limits(site: SitePolicy) -> TrainingLimits:
 
 def site_consents(site: SitePolicy) -> Consents:
     """Return the fields ``statistics.allow…`` of a policy, with their defaults."""
-    statistics = site.statistics or Disclosure()
+    statistics = site.statistics or Disclosure()  # the defaults
     return Consents(
         small_groups=statistics.allow_small_groups,
         event_times=statistics.allow_event_times,
@@ -48,7 +49,10 @@ def site_consents(site: SitePolicy) -> Consents:
 
 
 def allows_site_estimates(site: SitePolicy) -> bool:
-    """Return whether an estimate from this site's rows alone may leave it; by default, unless it demands masks."""
+    """Return whether an estimate from this site's rows alone may leave it.
+
+    By default it may, unless the site demands secure aggregation.
+    """
     if site.statistics is None:
         return False
     if site.statistics.allow_site_estimates is not None:

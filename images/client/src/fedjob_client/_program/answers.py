@@ -2,9 +2,14 @@
 
 The server relays the operator's HTTP requests to a *member*, a client that only connects out. The description is made
 from the very body that goes back, its *view*, so no route can answer without a line in the log. No file is read.
+
+A view is parsed JSON, whose kind shows in its keys. ``sum`` or ``party`` marks a participant of a secure sum,
+``answers`` a step with results by client, ``question`` a survey of the columns, ``base`` an evaluation of a model, and
+``trainings`` the progress of a round.
 """
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from http import HTTPStatus
@@ -45,9 +50,16 @@ _TASKS: Final[Mapping[str, TaskKind]] = {
     routes.SECURE_EVALUATE_PATH: "evaluate",
     routes.REVEAL_PATH: "reveal",
 }
-_PATTERNS: Final = {compile_path(path)[0]: task for path, task in _TASKS.items()}
 _NOT_COPIED: Final = frozenset({"summary", "blank", "sums", "masked", "seed"})
 """Fields that are large or secret."""
+
+
+def _pattern_of(route: str) -> re.Pattern[str]:
+    pattern, _, _ = compile_path(route)
+    return pattern
+
+
+_PATTERNS: Final = {_pattern_of(route): task for route, task in _TASKS.items()}
 
 
 def described(
@@ -59,7 +71,8 @@ def described(
     about = replace(_task_of(request, view, job), told=told)
     if answer.status >= HTTPStatus.BAD_REQUEST:
         return _problem(about, request, view)
-    if view.get("reason") and view.keys() <= ClientAnswer.model_fields.keys():  # a failure without any figure
+    has_no_figures = view.keys() <= ClientAnswer.model_fields.keys()
+    if view.get("reason") and has_no_figures:
         return about.failing(view["reason"], view.get("message") or "")
     if "sum" in view:
         return _of_party(about, view, proofs)
@@ -79,7 +92,7 @@ def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
     view = _fields(answer.body)
     failure = {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
     kept: dict[str, Any]
-    if clients := view.get("answers") or (view.get("party") or {}).get("ready", {}).get("examples"):
+    if clients := _answering_clients(view):
         kept = {"purpose": view["purpose"], "round": view["round"], "state": TaskState.FAILED}
         return answer.model_copy(update={"body": json.dumps(kept | {"answers": dict.fromkeys(clients, failure)})})
     if "sum" in view:
@@ -94,7 +107,16 @@ def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
     return answer.model_copy(update={"body": json.dumps(kept | failure)})
 
 
+def _answering_clients(view: Mapping[str, Any]) -> Any:
+    """Return a mapping whose keys are the clients that a step's view answers for, plainly or in a secure sum."""
+    if view.get("answers"):
+        return view["answers"]
+    party = view.get("party") or {}
+    return party.get("ready", {}).get("examples")
+
+
 def _fields(body: str) -> dict[str, Any]:
+    """Parse a JSON object. Any other body counts as the detail of an error."""
     try:
         return {**json.loads(body)}
     except (ValueError, TypeError):
@@ -110,7 +132,7 @@ def _own_answer(view: dict[str, Any]) -> dict[str, Any]:
     if not view.get("answers"):
         return view
     answer = next(iter(view["answers"].values()))
-    channel = STATISTICS[view["purpose"]].answer_channel
+    channel = STATISTICS[view["purpose"]].answer_channel  # the name of this statistic's value
     value = answer.get("value")
     if value is None:
         return dict(answer)
@@ -121,23 +143,33 @@ def _own_answer(view: dict[str, Any]) -> dict[str, Any]:
 
 def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig | None) -> Outgoing:
     """Find the task and the round that an answer belongs to."""
-    path = request.path.partition("?")[0]
-    for pattern, routed in _PATTERNS.items():
-        if matched := pattern.match(path):
-            named: Mapping[str, Any]
-            if path.startswith(routes.STEP_PATH):
-                named = _fields(request.body)
-            else:  # the routes of earlier releases name the round in the answer
-                named = view.get("sum") or view.get("base") or view
-            text = str(named.get("round", matched.groupdict().get("round_number", "")))
-            number = int(text) if text.isdecimal() else None
-            task = routed
-            if routed == "train" and (statistic := STATISTICS.get(str(named.get("purpose")))):
+    path, _, _ = request.path.partition("?")
+    for pattern, route_task in _PATTERNS.items():
+        matched = pattern.match(path)
+        if matched is None:
+            continue
+        step = _fields(request.body) if path.startswith(routes.STEP_PATH) else _step_in(view)
+        round_in_path = matched.groupdict().get("round_number", "")
+        round_text = str(step.get("round", round_in_path))
+        number = int(round_text) if round_text.isdecimal() else None
+        task = route_task
+        if route_task == "train":  # these routes also serve statistics, the initial model and other kinds of rounds
+            statistic = STATISTICS.get(str(step.get("purpose")))
+            if statistic:
                 task = statistic.audit_task
-            elif routed == "train" and job is not None:
+            elif job is not None:
                 task = "init" if number == 0 else round_task(job)
-            return Outgoing(task=task, round=number)
+        return Outgoing(task=task, round=number)
     return OTHER
+
+
+def _step_in(view: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the part of an answer that names its round: the secure sum, the evaluated model, or the whole."""
+    for key in ("sum", "base"):
+        if view.get(key):
+            part: Mapping[str, Any] = view[key]
+            return part
+    return view
 
 
 def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -> Outgoing:
@@ -145,7 +177,7 @@ def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -
     code = view.get("code", ErrorCode.INTERNAL)
     detail = view.get("detail", "")
     about = replace(about, told=None)
-    if about.task == "join":  # the current job is another one
+    if about.task == "join":  # the line has to name the refused job, and not the current one
         try:
             about = replace(about, subject=asked_subject(ClientConfig.model_validate_json(request.body)))
         except ValidationError:
@@ -161,7 +193,9 @@ def _of_party(about: Outgoing, view: Mapping[str, Any], proofs: Mapping[str, Pro
         return about.failing(view["reason"], view.get("message") or "")
     masked_base64 = view.get("masked") or ""
     seed_hex = view.get("seed") or ""
-    size = len(masked_base64.rstrip("=")) * 3 // 4 + len(seed_hex) // 2
+    masked_bytes = len(masked_base64.rstrip("=")) * 3 // 4
+    seed_bytes = len(seed_hex) // 2
+    size = masked_bytes + seed_bytes
     if size == 0:
         return replace(about, task="status")
     return replace(about, sent_bytes=size, privacy=proofs.get(view["ready"]["key"]))

@@ -23,7 +23,7 @@ from fedjob_protocol._tables.summary import Design
 from fedjob_protocol.wire import Message
 
 _ROUNDING: Final = 1 + 1e-11
-"""A schedule rounds its learning rates to 12 digits."""
+"""A schedule rounds its learning rates to 12 digits, so one may exceed the approved rate by this factor."""
 _FIELDS_OF_ALL_TASKS: Final = frozenset(
     {"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"}
 )
@@ -36,20 +36,21 @@ def setting_problems(approved: Message, asked: Message, prefix: str = "") -> Ite
 
 
 def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
-    """Compare a step. Its job, clients and masks follow from the configuration, as at every client."""
+    """Compare a task. Its job, clients and masks are left out, since every client checks those anyway."""
     if task.round > mandate.analysis.rounds:
         yield f"round {task.round} is beyond the last one, {mandate.analysis.rounds}"
     if task.purpose is not Purpose.UPDATE:
         compared_fields = {"question"}
         yield from _statistic_problems(mandate, task)
-    elif task.round:
+    elif task.round > 0:
         compared_fields = {"destination", "config", "seeds", "sum_rule", "sum_url", "queries"}
         yield from _round_problems(mandate, task)
     else:
         compared_fields = {"destination", "seed", "preparation"}
         yield from _initial_problems(mandate, task)
     for name, field in StepTask.model_fields.items():  # so a new field is refused until it is compared
-        if name not in _FIELDS_OF_ALL_TASKS | compared_fields and getattr(task, name) != field.default:
+        is_compared = name in _FIELDS_OF_ALL_TASKS or name in compared_fields
+        if not is_compared and getattr(task, name) != field.default:
             yield f"{field.alias} has no place in this task"
 
 
@@ -70,7 +71,8 @@ def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         return
     if rule.weighting is not analysis.weighting:
         yield f"weighting is {rule.weighting} instead of {analysis.weighting}"
-    if (noise := differential(config.privacy, PrivacyUnit.CLIENT)) and rule.clip_norm != noise.clip_norm:
+    noise = differential(config.privacy, PrivacyUnit.CLIENT)
+    if noise and rule.clip_norm != noise.clip_norm:
         yield f"clipNorm is {rule.clip_norm} instead of {noise.clip_norm}"
 
 
@@ -78,7 +80,9 @@ def _initial_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     """Compare the request for the initial model."""
     if task.seed != init_seed(seed=mandate.config.seed):
         yield "the seed of the initial model does not follow from the job's"
-    if (task.origin is None) != (mandate.analysis.init_from is None):
+    starts_from_model = task.origin is not None
+    should_start_from_model = mandate.analysis.init_from is not None
+    if starts_from_model != should_start_from_model:
         yield f"initFrom: the task begins {'with' if task.origin else 'without'} an existing model"
 
 
@@ -94,32 +98,39 @@ def _statistic_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     elif task.purpose in (Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON):
         if task.purpose not in policy_of(analysis.config).statistics:
             yield "the analysis has no formula whose inputs could be compared"
-    elif task.purpose is not Purpose.COMPARISON or not secure_aggregation(analysis.config.privacy):
-        yield f"the analysis has no {task.purpose.lower()} at the sites"
+    else:
+        is_secure_comparison = task.purpose is Purpose.COMPARISON and secure_aggregation(analysis.config.privacy)
+        if not is_secure_comparison:
+            yield f"the analysis has no {task.purpose.lower()} at the sites"
 
 
 def preparation_problems(mandate: Mandate, preparation: Preparation, design: Design) -> Iterator[str]:
-    """Compare the inputs of a model; ``design`` follows from the approved parameters and the site's own."""
+    """Compare the server's ``preparation``, by which columns become a model's inputs.
+
+    ``design`` has the table's settings, from the approved parameters and the site's own.
+    """
     keys = [feature.key for feature in preparation.features]
-    yield from _column_problems(mandate, "the model", keys, mandate.columns)
+    yield from _column_problems(mandate, "the model", keys, offered=mandate.columns)
     if preparation.class_weights and not (design.is_balanced or design.class_weights):
         yield "the model has classWeights"
 
 
 def _column_problems(
-    mandate: Mandate, user: str, keys: Iterable[str], offered: tuple[str, ...] | None = None
+    mandate: Mandate, used_by: str, keys: Iterable[str], offered: tuple[str, ...] | None = None
 ) -> Iterator[str]:
     may_use = column_filter(mandate.config)
     for key in keys:
-        if not may_use(key) or (offered is not None and key not in offered):
-            yield f"{user} uses the column {quote(key)}"
+        is_offered = offered is None or key in offered
+        if not may_use(key) or not is_offered:
+            yield f"{used_by} uses the column {quote(key)}"
 
 
 def roster_problems(mandate: Mandate, task: RosterTask) -> Iterator[str]:
-    """Compare the parties of a secure sum. The site's rule verifies their signatures afterwards."""
+    """Compare a *roster*, the parties of a secure sum. Their signatures are verified afterwards."""
     analysis = mandate.analysis
-    site_by_index = dict(enumerate(analysis.sites, analysis.config.index))
-    if mandate.rule is not None:  # parties that a policy lists itself need not have the names of the federation
+    site_by_index = dict(enumerate(analysis.sites, start=analysis.config.index))
+    # The rule has the federation's confirmed keys. Without it, the policy lists keys itself, under any names.
+    if mandate.rule is not None:
         site_by_key = {key: name for name, key in mandate.rule.parties.items()}
         for entry in task.roster:
             if site_by_key.get(entry.identity) != site_by_index.get(entry.party):

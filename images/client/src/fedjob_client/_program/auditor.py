@@ -2,6 +2,8 @@
 
 A line joins the description of the message with the *subject*: the fields that name the job, its data, columns and
 model. The line ``join`` also has the job's settings. If a line cannot be written, its message is not sent.
+
+``asked`` is the job as the server has sent it. ``loaded`` is the same job with the site's files and its trainer.
 """
 
 import logging
@@ -72,18 +74,19 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     if data.path is not None:
         analysis["file"] = data.path
     analysis.update(policy_of(asked).audited_choices(asked.model, loaded.config.model))
-    if loaded.provenance and loaded.provenance.told.code:
+    if loaded.provenance and loaded.provenance.told.code:  # the fingerprints of the job's code
         analysis["code"] = loaded.provenance.told.code
 
-    columns = trainer_part_of(asked).audited_columns(loaded.trainer)
-    if columns is not None:
-        subject["columns"] = columns
+    workload_columns = trainer_part_of(asked).audited_columns(loaded.trainer)
+    if workload_columns is not None:
+        subject["columns"] = workload_columns
         analysis["namedOnly"] = _named_only(loaded)
         return subject
 
     if (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)
-    if loaded.examples is not None:
+    has_images_or_texts = loaded.examples is not None
+    if has_images_or_texts:
         text_columns = [str(data.parameters[key]) for key in TEXT_COLUMNS if key in data.parameters]
         subject["columns"] = text_columns or None
     elif loaded.table is not None:
@@ -96,20 +99,20 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
 
 
 def _named_only(loaded: Loaded) -> list[str]:
-    """Return the columns of which the survey tells only the name and the kind, such as dates and identifiers."""
+    """Return the columns of which the server learns only the name and the kind, such as dates and identifiers."""
     if loaded.table is None:
         return []
     return [column.key for column in loaded.table.site.features if column.kind in UNUSABLE]
 
 
 def _refreshed(subject: dict[str, Any], loaded: Loaded) -> dict[str, Any]:
-    """Add the columns that a job has used since it was accepted, and return a copy of its fields."""
-    order = loaded.context.column_order
+    """Add to a subject the columns that its job has used since it was accepted, and return a copy."""
+    order = loaded.context.column_order  # only the data set csv has one
     if order is not None and order.found.names:  # a trainer may read its file only when it trains
         subject.update(columns=list(order.found.names), outcome=order.found.label)
     preparation = current_preparation(loaded.current_trainer)
     if preparation and preparation.features:
-        # The preparation comes from the server, and may name other columns.
+        # The preparation, which turns columns into inputs, comes from the server and may name further columns.
         used = (feature.key for feature in preparation.features)
         subject["columns"] = list(dict.fromkeys([*subject["columns"], *used]))
     return dict(subject)
@@ -141,7 +144,8 @@ class Auditor:
         Raises:
             TransferError: The line is not written, so its message must not be sent.
         """
-        fields = asdict(about) | dict(about.subject or self.subject()) | self._approval
+        subject = about.subject or self.subject()
+        fields = asdict(about) | dict(subject) | self._approval
         columns = fields.get("columns")
         with self._writing:
             if about.task != "join":

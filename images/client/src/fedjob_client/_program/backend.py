@@ -1,6 +1,7 @@
 """Tell the operator on which device a client trains, why that is not a GPU, and whether it leaves GPUs idle.
 
-The device and that reason are the client's *placement*, which the job's status shows.
+The device and that reason are the client's *placement*, which the job's status shows. A trainer of tables exists only
+after the *survey*, which compares the sites' columns before round 1. Until then, its placement is a forecast.
 """
 
 from typing import Any, Final, Literal, TypeAlias
@@ -26,8 +27,8 @@ NO_DEVICE: Final = "the container has no device of a GPU; check its runtimeClass
 
 
 def lab_placement(device: Device) -> Placement:
-    """Return the placement of simple trainings."""
-    return ("cpu", None) if device is Device.CPU else _placed(simple_problem(device))
+    """Return the placement of a client without a job, which trains only on synthetic data."""
+    return ("cpu", None) if device is Device.CPU else _gpu_unless(simple_problem(device))
 
 
 def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
@@ -40,12 +41,13 @@ def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
         return "cpu", "built-in models evaluate and predict on the CPU only"
     table = table_of(trainer)
     if table is not None and table.preparation is None:
-        return _placed(_before_survey(config, table))
+        return _gpu_unless(_expected_gpu_problem(config, table))
     if trainer_backend(trainer) == "gpu":
         return "gpu", None
     if problem := getattr(trainer, "device_problem", None):
         return "cpu", str(problem)
-    return "cpu", UNTOLD if may_have_gpus() else NO_DEVICE
+    reason = UNTOLD if may_have_gpus() else NO_DEVICE
+    return "cpu", reason
 
 
 def gpu_use(config: ClientConfig, trainer: Trainer) -> dict[str, Any]:
@@ -54,9 +56,13 @@ def gpu_use(config: ClientConfig, trainer: Trainer) -> dict[str, Any]:
     table = table_of(trainer)
     if table is not None and table.preparation is not None:
         inner = table.prepared
-    is_silent = config.device is not Device.CPU and config.traits.trains and not hasattr(inner, "backend")
+    may_train_on_gpu = config.device is not Device.CPU and config.traits.trains
+    names_no_backend = may_train_on_gpu and not hasattr(inner, "backend")
     idle = idle_gpus(config, trainer)
-    return {"idle_gpus": idle and idle[:MAX_MESSAGE], "is_backend_unknown": is_silent and may_have_gpus()}
+    return {
+        "idle_gpus": None if idle is None else idle[:MAX_MESSAGE],
+        "is_backend_unknown": names_no_backend and may_have_gpus(),
+    }
 
 
 def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
@@ -69,21 +75,26 @@ def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
         return f"uses 1 of {count} GPUs, as the model {config.model.name} always does; set gpus: 1"
     if differential(config.privacy, PrivacyUnit.RECORD):
         return f"uses 1 of {count} GPUs, as differential privacy for records always does; set gpus: 1"
+    # Our PyTorch trainers know how many they use.
     trainer_report: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
     return trainer_report
 
 
 def _uses_numpy(config: ClientConfig) -> bool:
+    """Return whether a job has a built-in model, other than the pretrained ones for images and texts."""
     return config.trainer is None and not model_traits(config.model.name).data_set
 
 
-def _before_survey(config: ClientConfig, trainer: TableTrainer) -> str | None:
+def _expected_gpu_problem(config: ClientConfig, trainer: TableTrainer) -> str | None:
+    """Return why the trainer that follows the survey will not use a GPU; ``None`` if it should."""
     if not _uses_numpy(config):
-        return expected_problem(None)
+        return expected_problem(None)  # without a model, this only looks for a usable GPU
     if trainer.site.design.class_weights or trainer.site.design.is_balanced:
         return WEIGHTS_NEED_CPU
     return expected_problem(make_model(config.model.name, config.model.parameters))
 
 
-def _placed(problem: str | None) -> Placement:
-    return "gpu" if problem is None else "cpu", problem
+def _gpu_unless(problem: str | None) -> Placement:
+    if problem is None:
+        return "gpu", None
+    return "cpu", problem

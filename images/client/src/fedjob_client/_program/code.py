@@ -23,8 +23,10 @@ def with_code(config: ClientConfig, environment: Mapping[str, str]) -> ClientCon
     """
     if not isinstance(config, ConfigWithCode) or not (config.trainer or config.algorithm):
         return config
-    modules = entry_modules(config.trainer, [config.model.parameters.get("clientapp")]) if config.trainer else []
-    if not config.needs_code and all(map(_is_installed, modules)):
+    flower_app = config.model.parameters.get("clientapp")
+    modules = entry_modules(config.trainer, [flower_app]) if config.trainer else []
+    may_use_image = not config.needs_code
+    if may_use_image and all(map(_is_installed, modules)):
         _log.warning("using the image's trainer, not the submitted code; to change that, submit with --code")
         return config
     try:
@@ -45,13 +47,15 @@ def _is_installed(module: str) -> bool:
 
 def with_dockerfile(error: ClientError, config: ClientConfig | None) -> ClientError:
     """Add the remedy to an error about a module that a pod lacks."""
-    is_pod = isinstance(config, ConfigWithCode) or (config is not None and config.trainer_path is None)
+    has_submitted_code = isinstance(config, ConfigWithCode)
+    uses_image_code = config is not None and config.trainer_path is None  # a local run names the code's folder
+    is_pod = has_submitted_code or uses_image_code
     cause = error.__cause__
     while cause is not None and not isinstance(cause, ModuleNotFoundError):
         cause = cause.__cause__ or cause.__context__
     if not is_pod or cause is None:
         return error
-    how = "with --include" if isinstance(config, ConfigWithCode) else "with `fedjob submit --code`"
+    how = "with --include" if has_submitted_code else "with `fedjob submit --code`"
     lines = " | ".join(dockerfile(["PACKAGE"], has_torch=_is_installed("torch")))
     explained = TrainerError(
         f"{error}. If {cause.name} is yours, send it {how}. If it is a library, submit with --image and an image "

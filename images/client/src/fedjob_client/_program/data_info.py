@@ -14,17 +14,19 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     trainer = loaded.trainer
     config = loaded.config
     fields: dict[str, Any] = {}
-    if order := loaded.context.column_order:
-        columns = order.told(hides_names=loaded.context.disclosure is None)
-        if config.privacy is not None:  # the reader's guesses tell about the cells
+    if order := loaded.context.column_order:  # only the data set csv has one
+        allows_statistics = loaded.context.disclosure is not None
+        columns = order.told(hides_names=not allows_statistics)
+        if config.privacy is not None:  # the notes have guesses about the file, which tell about its cells
             columns = columns.model_copy(update={"notes": ()})
         fields["columns"] = columns
     if config.role is not Role.SERVER:
-        fields["meaning"] = loaded.meaning.announced(trainer)
+        fields["meaning"] = loaded.meaning.announced(trainer)  # its numbering of classes, and its pretrained weights
     if config.role is not Role.TRAINER:
         return fields
     fields["examples"] = announced_examples(trainer)
     fields["has_table"] = table_of(trainer) is not None
-    if config.data.partition is not None and config.privacy is None and isinstance(trainer, BuiltinTrainer):
-        fields["labels"] = trainer.label_counts  # never of a client's own data
+    is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
+    if is_simulated and config.privacy is None and isinstance(trainer, BuiltinTrainer):
+        fields["labels"] = trainer.label_counts
     return fields

@@ -29,7 +29,7 @@ _FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxChara
 
 
 def prepare_server(loaded: Loaded) -> None:
-    """Load the base of a model server before it is ready: a download would outlast the first request."""
+    """Load a model server's pretrained weights before it is ready: a download would outlast the first request."""
     if loaded.config.role is not Role.SERVER or loaded.model is None or loaded.model.preparation is None:
         return
     if loaded.examples is not None:
@@ -39,7 +39,10 @@ def prepare_server(loaded: Loaded) -> None:
 def pictures_of(
     files: Sequence[tuple[str, bytes]], parameters: Mapping[str, Any], window: Sequence[float] | None
 ) -> LazyExamples:
-    """Return uploaded pictures, which are decoded one by one as in training, with the model's window."""
+    """Return uploaded images, which are decoded one by one as in training.
+
+    ``window`` has the values that become black and white in an image with more than 8 bits.
+    """
     from fedjob_client.data.picture_files import read_picture  # noqa: PLC0415 - Pillow is optional
 
     if not files:
@@ -62,15 +65,21 @@ def texts_in(name: str, content: bytes, parameters: Mapping[str, Any]) -> list[A
     from fedjob_client._datasets.media.text_forms import COMPANIONS  # noqa: PLC0415
 
     settings = {key: parameters[key] for key in _FOR_INPUTS if key in parameters}
-    settings["ignore"] = [name for name in parameters.get("ignore") or () if name_key(name) in COMPANIONS]
+    # Of the job's ignored columns, keep only those that the reader could take for a part of the text.
+    settings["ignore"] = [column for column in parameters.get("ignore") or () if name_key(column) in COMPANIONS]
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
-        endings = [suffix for suffix in PurePosixPath(name).suffixes[-2:] if suffix[1:].isalnum() and len(suffix) < 12]
-        file = Path(scratch, f"inputs{''.join(endings)}")
+        file = Path(scratch, f"inputs{_safe_extension(name)}")
         file.write_bytes(content)
         try:
             return list(read_texts(file, settings))
         except DataError as error:
             raise DataError(str(error).replace(str(file), name).replace(file.name, name)) from error
+
+
+def _safe_extension(name: str) -> str:
+    """Return the end of an uploaded file's name that tells its format, such as ``.jsonl.gz``, without odd parts."""
+    last_two = PurePosixPath(name).suffixes[-2:]
+    return "".join(suffix for suffix in last_two if suffix.removeprefix(".").isalnum() and len(suffix) < 12)
 
 
 def texts_of(entries: Any, parameters: Mapping[str, Any]) -> list[Any]:
@@ -82,8 +91,10 @@ def texts_of(entries: Any, parameters: Mapping[str, Any]) -> list[Any]:
             raise DataError(f"inputs[{index}]: expected {_TEXT_FORMS}, found {quote(json.dumps(entry))}")
     rows = [_as_row(entry) for entry in entries]
     texts = []
-    for _, alike in groupby(rows, key=sorted):  # a file has one form
-        texts += texts_in("inputs", "".join(f"{json.dumps(row)}\n" for row in alike).encode(), parameters)
+    # All lines of a file need the same keys, so each run of such rows is read as a file of its own.
+    for _, alike in groupby(rows, key=sorted):
+        json_lines = "".join(f"{json.dumps(row)}\n" for row in alike)
+        texts += texts_in("inputs", json_lines.encode(), parameters)
     return texts
 
 
@@ -101,7 +112,8 @@ def as_entry(text: Any) -> Any:
 def predict_examples(trainer: TableTrainer, params: Params, inputs: Any) -> dict[str, Any]:
     """Return the fields of the answer: classes by name with their probabilities, or continuations."""
     outputs = np.asarray(trainer.predict(params, inputs))
-    if outputs.dtype.kind in "OU":
+    are_texts = outputs.dtype.kind in "OU"
+    if are_texts:
         return {"outputs": [*map(str, outputs)]}
     if not np.isfinite(outputs).all():
         raise DataError("the model's outputs for these inputs are not finite numbers")
@@ -109,10 +121,12 @@ def predict_examples(trainer: TableTrainer, params: Params, inputs: Any) -> dict
 
 
 def _with_classes(outputs: Array, classes: Sequence[str]) -> dict[str, Any]:
-    if classes and outputs.shape[1:] == (len(classes),):
+    are_probabilities = outputs.shape[1:] == (len(classes),)
+    if classes and are_probabilities:
         best = [classes[index] for index in outputs.argmax(axis=1)]
         return {"outputs": best, "classes": classes, "probabilities": outputs.tolist()}
-    if classes and outputs.ndim == 1 and outputs.dtype.kind in "iu":
+    are_class_numbers = outputs.ndim == 1 and outputs.dtype.kind in "iu"
+    if classes and are_class_numbers:
         return {"outputs": [classes[index] for index in outputs], "classes": classes}
     return {"outputs": outputs.tolist()}
 
@@ -126,24 +140,26 @@ def predict_samples(trainer: TableTrainer, params: Params, start: int, count: in
         raise DataError(f"there are no held-out examples here ({error}); send pictures or texts") from error
     # Folders are read class by class, so the first examples would all be of one.
     rows = np.random.default_rng(0).permutation(len(test))[start : start + count]
-    if not len(rows):
-        if not start:
+    if len(rows) == 0:
+        if start == 0:
             raise DataError("there are no held-out examples here; send pictures or texts")
         return {"outputs": []}
     if classes := class_names(trainer):
         return predict_examples(trainer, params, test.x[rows]) | {"labels": [classes[at] for at in test.y[rows]]}
-    prompts, answers = zip(*map(_divided, test.x[rows]), strict=True)
+    prompts, answers = zip(*map(_prompt_and_continuation, test.x[rows]), strict=True)
     return predict_examples(trainer, params, prompts) | {"inputs": [*map(as_entry, prompts)], "labels": answers}
 
 
-def _divided(text: Any) -> tuple[Any, str]:
+def _prompt_and_continuation(text: Any) -> tuple[Any, str]:
     """Return what a language model gets of an example, and how the example goes on."""
     if isinstance(text, PromptAnswer):
         return PromptAnswer(text.prompt, ""), text.answer
     if isinstance(text, str):
-        half = text.rfind(" ", 1, len(text) // 2 + 1)
-        half = half if half > 0 else (len(text) + 1) // 2
-        return text[:half], text[half:]
+        cut = text.rfind(" ", 1, len(text) // 2 + 1)  # the last blank in the first half
+        if cut == -1:
+            cut = (len(text) + 1) // 2
+        return text[:cut], text[cut:]
+    # A conversation is cut before the assistant's last reply.
     replies = [turn for turn, message in enumerate(text) if turn > 0 and message["role"] == "assistant"]
     if not replies:
         return text, ""
@@ -155,5 +171,7 @@ def class_names(trainer: TableTrainer) -> list[str]:
     """Return the classes in the order of the model's outputs, as the sites spell them."""
     assert trainer.preparation is not None
     listed = trainer.config.data.parameters.get("classes") or ()
-    names = {value_key(name): name for name in listed if isinstance(name, str)} | (trainer.config.class_names or {})
+    # The model knows its classes by keys, which lack differences of spelling such as letter case.
+    names = {value_key(name): name for name in listed if isinstance(name, str)}
+    names.update(trainer.config.class_names or {})
     return [names.get(key, key) for key in trainer.preparation.classes]

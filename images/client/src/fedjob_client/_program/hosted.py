@@ -7,7 +7,6 @@ import logging
 import time
 from collections.abc import Sequence
 from functools import partial
-from itertools import filterfalse
 from typing import Any, Final
 
 from fedjob_client._host.answers import Answers
@@ -28,6 +27,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
 
 COUNTING_SECONDS: Final = 0.02
+"""The time for which one call in the trainers' thread goes on counting for further clients."""
 
 
 class LoadedHost:
@@ -43,11 +43,13 @@ class LoadedHost:
         self.config = config
         self.clients = HostedClients(config, settings)
         self.party = party_of(config, settings)
+        """The host's participant in secure aggregation, if the job has that."""
         identity = self.party.identity.public if self.party else None
         self.info = self.clients.call(config.index, _info).model_copy(update={"identity": identity})
         self._counted: dict[int, ClientCount] = {}
         self._counts = Answers[ClientCount]()
-        self._follows = False
+        self._last_count_was_quick = False
+        """True if the last count needed no new trainer, and so has left the global random generators unchanged."""
 
     def observe(self, job: Loaded) -> None:
         """Note the device of a client that has trained. Before, it was only expected."""
@@ -64,15 +66,24 @@ class LoadedHost:
             return self._counted[client]
 
         began = time.monotonic()
-        if request.is_ahead and steps.round is not None and not await steps.round.wait(seconds):
-            return {}
-        return await self._counts.collect(None, request.clients, ask, max(began + seconds - time.monotonic(), 1))
+        if request.is_ahead and steps.round is not None:  # the counts are not needed yet, so the training goes first
+            has_round_ended = await steps.round.wait(seconds)
+            if not has_round_ended:
+                return {}
+        seconds_left = max(began + seconds - time.monotonic(), 1)
+        return await self._counts.collect(question=None, clients=request.clients, ask=ask, seconds=seconds_left)
 
     def _count_some(self, turns: Turns, clients: Sequence[int]) -> None:
-        """Count for the first client, and for further ones for a moment: a change of threads takes as long as one."""
+        """Count for as many clients as `COUNTING_SECONDS` allow, but at least for one.
+
+        Switching to the trainers' thread takes as long as one count, so it is not done for each. ``turns`` runs one
+        client's code at a time, and returns its failure as a value.
+        """
         end = time.monotonic() + COUNTING_SECONDS
-        self._follows = False
-        for client in filterfalse(self._counted.__contains__, clients):
+        self._last_count_was_quick = False
+        for client in clients:
+            if client in self._counted:
+                continue
             outcome = turns.take(client, "counting the examples", partial(self._data_info, client))
             fields = {} if isinstance(outcome, TrainerFailed) else outcome
             self._counted[client] = ClientCount(examples=fields.get("examples"), labels=fields.get("labels"))
@@ -80,10 +91,10 @@ class LoadedHost:
                 return
 
     def _data_info(self, client: int) -> dict[str, Any]:
-        follows = self._follows
-        self._follows = False
+        follows = self._last_count_was_quick
+        self._last_count_was_quick = False
         examples = self.clients.known_examples(client, follows=follows)
-        self._follows = examples is not None
+        self._last_count_was_quick = examples is not None
         return self.clients.call(client, data_info) if examples is None else {"examples": examples}
 
 

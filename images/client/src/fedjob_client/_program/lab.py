@@ -1,4 +1,4 @@
-"""Regressions on synthetic data, which a client without a job trains.
+"""Regressions on synthetic data, which a client without a job trains on ``POST /train``: the *simple* trainings.
 
 Linear regression: x is uniform in (-5, 5), ``y = 3.5 x + 2 + noise``, and the noise is normal with standard deviation
 0.5. Training is full-batch gradient descent of the mean squared error. From ``b = 0`` the intercept approaches 2 as
@@ -182,9 +182,8 @@ class Lab:
         device = service.settings.device
         try:
             with service.recorder.training_seconds.time():
-                self._last = answer = await service.worker.run(
-                    partial(train_simple, request, index=index, device=device)
-                )
+                answer = await service.worker.run(partial(train_simple, request, index=index, device=device))
+                self._last = answer
             service.recorder.trainings.labels(backend=answer.backend).inc()
             accuracy = {} if answer.accuracy is None else {"accuracy": answer.accuracy}
             service.recorder.model.values = {"loss": answer.loss, **accuracy}
@@ -192,7 +191,7 @@ class Lab:
             raise Refusal(ErrorCode.UNAVAILABLE, f"{error.reason}: {error}") from error
         finally:
             self._is_training = False
-        return self._last
+        return answer
 
     def trained(self) -> SimpleTrainAnswer:
         """Return the last training; raise `Refusal` if there was none."""

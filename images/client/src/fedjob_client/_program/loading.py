@@ -1,7 +1,8 @@
 """Load a job's trainer, data and model for the running client.
 
 This adds two things to the plain loading of a trainer: a site's rules on the rows that it has read, and for a model
-server, the download of the model to serve.
+server, the download of the model to serve. One of those rules needs the site's *history*, the sets of rows that earlier
+jobs have used: two jobs whose rows differ by one patient would reveal that patient.
 """
 
 import asyncio
@@ -54,8 +55,9 @@ class JobLoader(TrainerLoader):
     def _make(
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
-        offer = offer_of(config.data)
-        if isinstance(offer, ExampleOffer) and offer.objection:
+        """Create the trainer, and check the rows that it has read."""
+        offer = offer_of(config.data)  # the site's conditions for these data
+        if isinstance(offer, ExampleOffer) and offer.objection:  # against reading them as our images or texts
             make_for = partial(_without_data_set, make_for, offer.objection)
         trainer = super()._make(config, context, make_for)
         site = self._settings.site
@@ -70,6 +72,7 @@ class JobLoader(TrainerLoader):
         self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker
     ) -> Trainer:
         if config.role is Role.SERVER and self._model is not None:
+            # A model server has trained no personal layers, so they come from the model's file.
             store = given_layers(self._model.params, config.model.exclude)
         return super()._new_trainer(config, store, context, meaning)
 
@@ -78,7 +81,7 @@ def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, 
     """Create a site's own trainer, but refuse before anything is read if it asks for the built-in data set."""
     try:
         return make(context)
-    except NotSurveyedError:
+    except NotSurveyedError:  # the first request for such a data set always raises this
         raise RefusedError(objection) from None
 
 

@@ -2,7 +2,8 @@
 
 The site's agent starts a *member*, a client process, for each approved job. The member shows this guard everything that
 the server sends before it works on it: the job, each task, each model, and each *roster*, the parties of a secure sum.
-The guard refuses whatever differs from the approved *analysis*. The site's policy applies as well.
+The guard refuses whatever differs from the approved *analysis*, which is all that the job may ask. The site's policy
+applies as well.
 """
 
 import logging
@@ -38,6 +39,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
 
 MAX_PROBLEM: Final = 600
+"""The most characters of a difference that a refusal quotes."""
 
 _log = logging.getLogger(__name__)
 
@@ -47,12 +49,14 @@ class MandateGuard:
 
     def __init__(self, mandate: Mandate, state_dir: Path) -> None:
         self._mandate = mandate
-        self._history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
-        # Two members with one id would each keep their own copy of its seals, and could reveal two sums of a round.
+        self._task_history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
+        # A member unmasks only one secure sum in each round, since the difference of two could show a site. Two
+        # members with one job id would each keep their own record of that, so this lock admits only one.
         self._lock = FileLock(state_dir / "_running" / f"job-{mandate.config.job_uid}.lock", thread_local=False)
         self.pending_rows = PendingRows()
-        self._code: str | None = None
-        self._refusal: str | None = None
+        """The job's rows. They enter the site's history of used rows only with the first task."""
+        self._code_folder: str | None = None
+        self._last_refusal: str | None = None
 
     def permitted(self, site: SitePolicy, asked: ClientConfig) -> ClientConfig:
         """Check a job against mandate and policy, and then unpack its code; raise `ClientError`."""
@@ -68,12 +72,13 @@ class MandateGuard:
             ) from None
         except OSError as error:
             raise RefusedError(_unusable(error)) from error
-        if (digest := self._mandate.analysis.code) and self._code is None:
+        digest = self._mandate.analysis.code
+        if digest and self._code_folder is None:
             folder = self._mandate.folder / "running"
             write_files(code_files(self._mandate.folder, digest), folder)
             os.chdir(folder)  # as in a pod, the code finds its other files there
-            self._code = str(folder)
-        return config.model_copy(update={"trainer_path": self._code})
+            self._code_folder = str(folder)
+        return config.model_copy(update={"trainer_path": self._code_folder})
 
     def close(self) -> None:
         """Let another member take the job's id."""
@@ -83,7 +88,7 @@ class MandateGuard:
         """Count a step; raise `Refusal` unless it is a part of the analysis."""
         self._forbid(task_problems(self._mandate, task))
         try:
-            if not self._history.admit(task):
+            if not self._task_history.admit(task):
                 self._forbid([f"round {task.round} has come with too many different models or questions"])
         except OSError as error:
             raise Refusal(ErrorCode.STORAGE_FULL, _unusable(error)) from error
@@ -93,9 +98,12 @@ class MandateGuard:
         self._forbid(roster_problems(self._mandate, task))
 
     def check_preparation(self, trainer: Trainer, preparation: Preparation | None) -> None:
-        """Raise `RefusedError` unless a model has the inputs of the analysis."""
+        """Raise `RefusedError` unless a ``preparation``, which turns columns into inputs, fits the analysis."""
         table = table_of(trainer)
-        if preparation is not None and table is not None and preparation != table.preparation:
+        if preparation is None or table is None:
+            return
+        is_new = preparation != table.preparation
+        if is_new:
             _refuse(preparation_problems(self._mandate, preparation, table.site.design))
 
     def check_model(self, trainer: Trainer, task: StepTask, model: LoadedModel | None) -> None:
@@ -113,8 +121,8 @@ class MandateGuard:
         try:
             _refuse(problems)
         except RefusedError as error:
-            if self._refusal != str(error):  # the operator asks every few seconds
-                self._refusal = str(error)
+            if self._last_refusal != str(error):  # the operator asks every few seconds
+                self._last_refusal = str(error)
                 _log.error("a task is refused: %s", error)
             raise Refusal(ErrorCode.FORBIDDEN, str(error)) from None
 
@@ -139,6 +147,7 @@ class GuardedWork(Work):
 
     @override
     def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+        """Do the same as `compute` for a round in which the algorithm asks several questions."""
         self._guard.check_model(job.trainer, task, model)
         self._guard.pending_rows.commit()
         return self._work.respondent(job, task, model)

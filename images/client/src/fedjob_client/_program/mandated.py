@@ -26,19 +26,24 @@ def with_mandate(settings: Settings, environment: Mapping[str, str]) -> Settings
     """
     if (file := environment.get(MANDATE_VARIABLE)) is None:
         return settings
-    if not (settings.server_urls and settings.state_dir and settings.site.is_complete) or settings.config:
-        raise SettingsError(f"{MANDATE_VARIABLE} needs --server-url, --site and --state-dir, and no FEDJOB_CONFIG")
+    problem = f"{MANDATE_VARIABLE} needs --server-url, --site and --state-dir, and no FEDJOB_CONFIG"
+    has_policy_file = settings.site.is_complete
+    if not settings.server_urls or not has_policy_file or not settings.state_dir:
+        raise SettingsError(problem)
+    if settings.config:
+        raise SettingsError(problem)
     try:
         mandate = Mandate.model_validate_json(Path(file).read_bytes())
-        site = under_mandate(settings.site, mandate.model_copy(update={"folder": mandate.folder.absolute()}))
+        mandate = mandate.model_copy(update={"folder": mandate.folder.absolute()})
+        site = under_mandate(settings.site, mandate)  # with only the approved columns, keys and code
     except (OSError, ValidationError, RefusedError) as error:
         cause = first_error(error.errors()) if isinstance(error, ValidationError) else error
         raise SettingsError(f"the mandate {file} cannot be used: {cause}") from None
-    site = site.model_copy(update={"data": {name: _anchored(entry) for name, entry in site.data.items()}})
+    site = site.model_copy(update={"data": {name: _with_absolute_paths(entry) for name, entry in site.data.items()}})
     return replace(settings, site=site, state_dir=settings.state_dir.absolute())
 
 
-def _anchored(entry: SiteData) -> SiteData:
+def _with_absolute_paths(entry: SiteData) -> SiteData:
     """Make the path of a data set's test file absolute."""
     paths = {}
     for key in TEST_PATHS:

@@ -17,10 +17,11 @@ from fedjob_client._tables.strict.whole_file import WholeFile
 
 
 class PendingRows:
-    """The sets of rows that a member has compared with the history, but not stored."""
+    """The sets of rows that a job's client has compared with the history, but not stored."""
 
     def __init__(self) -> None:
         self.writes: list[Callable[[], None]] = []
+        """The postponed calls, each of which compares some sets again and stores them."""
         self.is_committed = False
 
     def history(self, **settings: Any) -> RowHistory:
@@ -37,6 +38,8 @@ class PendingRows:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _DeferredHistory(RowHistory):
+    """A history that postpones its writes. It names its base class, since ``super()`` fails with ``slots=True``."""
+
     pending: PendingRows
 
     @override
@@ -44,5 +47,5 @@ class _DeferredHistory(RowHistory):
         if self.pending.is_committed:
             RowHistory.use(self, file, sets)
         else:
-            RowHistory.use(replace(self, is_trial=True), file, sets)
+            RowHistory.use(replace(self, is_trial=True), file, sets)  # a trial compares, and stores nothing
             self.pending.writes.append(partial(RowHistory.use, self, file, sets))

@@ -75,13 +75,13 @@ class PredictAnswer(BaseModel):
 
 def pixel_rows(service: Service, request: Request, files: Mapping[str, bytes]) -> tuple[list[Any], Size]:
     """Convert pictures to the inputs of the job's model, and return them with their size."""
-    data = None if service.loaded is None else service.loaded.config.data.name
-    writing = WRITING.get(data or "")
-    is_inverted = None if writing else False
+    data_name = None if service.loaded is None else service.loaded.config.data.name
+    writing = WRITING.get(data_name or "")  # set for data sets of handwriting, such as MNIST
+    is_inverted = None if writing else False  # None: by whether most of the image is light
     if (invert := request.query_params.get("invert")) is not None:
         is_inverted = invert in {"1", "true"}
     try:
-        size = parse_size(request.query_params.get("size"), data)
+        size = parse_size(request.query_params.get("size"), data_name)
         return read_pictures(files, size, is_inverted=is_inverted, writing=writing), size
     except ValueError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
@@ -105,6 +105,7 @@ async def predict_for_job(service: Service, loaded: Loaded, wanted: PredictReque
     notes: list[str] = []
 
     def work() -> tuple[Array, Any]:
+        """Return the outputs, and for samples their true labels."""
         if inputs is not None and size is not None:
             return _predict_pixels(loaded.trainer, model.params, inputs, size, notes), None
         if inputs is not None:
@@ -124,11 +125,15 @@ async def predict_for_job(service: Service, loaded: Loaded, wanted: PredictReque
 
 
 def _predict_pixels(trainer: Trainer, params: Params, rows: Array, size: Size, notes: list[str]) -> Array:
-    """Give pictures as flat rows, as the built-in data sets do; to a PyTorch module that refuses them, as planes."""
+    """Predict for images as flat rows, as the built-in data sets have them.
+
+    If a PyTorch module refuses those, it gets planes ``(n, channels, height, width)``, and ``notes`` say so.
+    """
     try:
         return np.asarray(trainer.predict(params, rows))
     except Exception as error:
-        if not hasattr(trainer, "module_in_evaluation"):
+        is_torch_trainer = hasattr(trainer, "module_in_evaluation")
+        if not is_torch_trainer:
             raise
         refusal = one_line(error)
     planes = np.ascontiguousarray(rows.reshape(-1, *size).transpose(0, 3, 1, 2))
@@ -151,7 +156,9 @@ def examples_kind(service: Service) -> str | None:
     model = service.transfer.model
     if service.loaded is None or service.loaded.examples is None:
         return None
-    return model.preparation.design.data_set if model and model.preparation else service.loaded.config.data.name
+    if model and model.preparation:  # the job itself may call its data by a name from the sites' policies
+        return model.preparation.design.data_set
+    return service.loaded.config.data.name
 
 
 async def predict_for_examples(
@@ -177,10 +184,12 @@ async def predict_for_examples(
             pictures = _examples.pictures_of(files, parameters, model.preparation.design.window)
             return _examples.predict_examples(table, model.params, pictures)
         texts = [text for name, content in files for text in _examples.texts_in(name, content, parameters)]
-        return _examples.predict_examples(table, model.params, texts or _examples.texts_of(wanted.inputs, parameters))
+        if not texts:
+            texts = _examples.texts_of(wanted.inputs, parameters)
+        return _examples.predict_examples(table, model.params, texts)
 
-    late = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
-    return JSONResponse({**await _in_worker(service, work, late), "round": model.round})
+    timeout_message = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
+    return JSONResponse({**await _in_worker(service, work, timeout_message), "round": model.round})
 
 
 async def predict_for_table(
@@ -228,14 +237,15 @@ def _last_model(service: Service) -> LoadedModel:
 
 
 async def _in_worker(
-    service: Service, work: Callable[[], Result], late: str = "this client is training; try again later"
+    service: Service, work: Callable[[], Result], timeout_message: str = "this client is training; try again later"
 ) -> Result:
-    """Run a prediction in the trainer's thread; ``late`` is the refusal if that takes too long."""
+    """Run a prediction in the trainer's thread, and turn its errors into a `Refusal`."""
+    isolated_work = numbered_anew()(work)  # it must not change how Keras names the layers of a training
     try:
         async with asyncio.timeout(PREDICT_SECONDS):
-            return await service.worker.run(numbered_anew()(work))
+            return await service.worker.run(isolated_work)
     except TimeoutError:
-        raise Refusal(ErrorCode.UNAVAILABLE, late) from None
+        raise Refusal(ErrorCode.UNAVAILABLE, timeout_message) from None
     except Refusal:
         raise
     except ClientError as error:
@@ -248,7 +258,8 @@ def outputs_answer(
     outputs: Array, *, round_number: int | None, labels: list[Any] | None, notes: list[str] | None = None
 ) -> Response:
     """Return outputs. A matrix whose rows are distributions becomes classes with probabilities."""
-    if outputs.dtype.kind not in "biuf" or not np.isfinite(outputs).all():
+    are_numbers = outputs.dtype.kind in "biuf"
+    if not are_numbers or not np.isfinite(outputs).all():
         raise Refusal(ErrorCode.BAD_REQUEST, "the model's outputs for these inputs are not finite numbers")
     body: dict[str, Any] = {"outputs": outputs.tolist(), "round": round_number}
     is_matrix = outputs.ndim == 2 and outputs.shape[1] > 1 and outputs.dtype.kind == "f"

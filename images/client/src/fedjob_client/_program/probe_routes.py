@@ -20,18 +20,21 @@ def health(request: Request) -> Response:
     """Return status, version and job."""
     # Not a coroutine, so that it runs in a thread: the first call of the GPU's driver takes a moment.
     service = service_of(request)
-    job = service.host or service.loaded
-    config = job.config if job else None
-    return JSONResponse(
-        {
-            "status": "ok",
-            **({"clients": service.host.config.hosts} if service.host else {"cuda_available": cuda_available()}),
-            "backend": backend_of(service),
-            "index": config.index if config else service.settings.index or 0,
-            "job": config.job_name if config else None,
-            "version": routes.__version__,
-        }
-    )
+    job = service.host or service.loaded  # a host is one process with many clients
+    body: dict[str, object] = {"status": "ok"}
+    if service.host:
+        body["clients"] = service.host.config.hosts
+    else:
+        body["cuda_available"] = cuda_available()
+    body["backend"] = backend_of(service)
+    if job:
+        body["index"] = job.config.index
+        body["job"] = job.config.job_name
+    else:
+        body["index"] = service.settings.index or 0
+        body["job"] = None
+    body["version"] = routes.__version__
+    return JSONResponse(body)
 
 
 @probe_router.get(routes.READY_PATH, **described(Status))

@@ -1,7 +1,8 @@
 """Decide which refusals of a job's client process, its *member*, are the site's verdict on the whole job.
 
 The member writes those to a file in the job's folder. The site's agent then stops the member, and tells the hub. A
-refusal has a *basis*, the digest of job, policy and files, and is void once one of them changes.
+refusal has a *basis*, the digest of job, policy and files, and is void once one of them changes. The *mandate* is the
+site's record of the approved job.
 """
 
 import logging
@@ -21,7 +22,8 @@ from fedjob_protocol._runtime.process import utc_now
 DELIVERY_TIME: Final = timedelta(seconds=10)
 """Time for which a member outlives its refusal of a task, so that the operator gets that and can end the job."""
 _RULES_OF_ONE_ATTEMPT: Final = ("secureAggregation:", "require.secureAggregation:", "approval:")
-"""These refuse a roster or a model. The next attempt may have another, so they are a verdict only if the job ends."""
+"""The beginnings of messages that refuse a model, or the parties of a secure sum. The round's next attempt may have
+others, so such a refusal is a verdict only if the job ends."""
 
 _log = logging.getLogger(__name__)
 
@@ -55,6 +57,7 @@ class RefusalReporter:
             return
         if error.reason is not Reason.REFUSED_BY_SITE:
             message = f"{error.reason}: {message}"
+        # A problem with the ledger of the privacy budget can end without a change of the basis.
         is_lasting = isinstance(error, RefusedError | DataError) and not isinstance(error, LedgerError)
         expires_at = None if is_lasting else utc_now() + RETRY_TIME
         self._store(MemberRefusal(message=message, basis=self._basis, expires_at=expires_at))
@@ -63,10 +66,13 @@ class RefusalReporter:
         """Report a message that refuses a task, and withdraw that if the member then answers such a task."""
         last = self._last
         if message.refused is None:
-            if last and message.sent_bytes and message.task == last.task:
+            has_answered_refused_task = last and message.sent_bytes and message.task == last.task
+            if has_answered_refused_task:
                 self.job_accepted()
             return
-        if message.reason != Reason.REFUSED_BY_SITE or message.task == "evaluate":  # such a site still trains
+        if message.reason != Reason.REFUSED_BY_SITE:
+            return
+        if message.task == "evaluate":  # a site that refuses to evaluate still trains
             return
         if last and not _refuses_one_attempt(last):  # a repetition must not postpone the verdict
             return
@@ -75,6 +81,7 @@ class RefusalReporter:
             message=message.refused,
             basis=self._current_basis(),
             starts_at=utc_now() + DELIVERY_TIME,
+            # A refusal that has expired does not stop the member, but still explains a job that ends.
             expires_at=utc_now() if _refuses_one_attempt(message) else None,
         )
         self._store(refusal)

@@ -1,6 +1,8 @@
 """Membership in a job that a server elsewhere runs: register, fetch the operator's requests, and answer them.
 
-A member only opens connections to its server. Its API for jobs is called in memory, not over the network.
+A *member* is a client at a site. It only opens connections to its server, and fetches requests by a *poll*, which the
+server holds open until it has some. Its API for jobs is called in memory, not over the network. In a federation, the
+site's *agent* starts the member, and the server is a *hub*, which passes its messages on to the job's aggregator.
 """
 
 import asyncio
@@ -55,7 +57,9 @@ HUB_REFUSED_SECONDS: Final = 1.0
 SHORTEST_POLL_SECONDS: Final = 1.0
 """Pause after a poll without new requests, which some proxies answer at once."""
 IDENTITY_FILE: Final = "identity"
-_AGAIN: Final = frozenset({ErrorCode.NOT_FOUND, ErrorCode.BAD_TOKEN, ErrorCode.FORBIDDEN, ErrorCode.METHOD_NOT_ALLOWED})
+_REGISTER_AGAIN: Final = frozenset(
+    {ErrorCode.NOT_FOUND, ErrorCode.BAD_TOKEN, ErrorCode.FORBIDDEN, ErrorCode.METHOD_NOT_ALLOWED}
+)
 """Answers to a poll after which the client registers again, since the server does not know it any more."""
 
 Reply = TypeVar("Reply", bound=BaseModel)
@@ -75,12 +79,13 @@ class Membership:
         self._service = service
         self._transfer = service.transfer
         self._api = api
+        # The agent gives its member a pass, the credential for the hub.
         self._transfer.site_pass = os.environ.get(PASS_VARIABLE) or None
         self._has_hub = self._transfer.site_pass is not None
-        state = service.settings.state_dir
-        if state is None:
+        state_dir = service.settings.state_dir
+        if state_dir is None:
             _log.warning("there is no audit log, and after a restart the server sees a new client: set --state-dir")
-        self._secret = secrets.token_hex(16) if state is None else kept_secret(state)
+        self._secret = secrets.token_hex(16) if state_dir is None else kept_secret(state_dir)
         self._index = service.settings.index
         self._answering: set[asyncio.Task[None]] = set()
         # The last logged state, to log each change once:
@@ -115,16 +120,19 @@ class Membership:
         send = retrying.wraps(self._send)
         while True:
             try:
-                return self._accept(await send("POST", REGISTER_PATH, request, RegisteredAnswer, headers=headers))
+                registered = await send("POST", REGISTER_PATH, request, RegisteredAnswer, headers=headers)
+                return self._accept(registered)
             except TransferError as error:
                 if error.code == ErrorCode.REPLACED:
                     _log.error("%s: %s; this client stops", self._transfer.server_url, error.message)
                     exit_now(EXIT_FATAL)
                 pause = HUB_REFUSED_SECONDS if self._has_hub else REFUSED_SECONDS
                 if self._has_hub and error.code == ErrorCode.FORBIDDEN:  # as at the end of every job
-                    self._failed(error, logging.INFO, "%s is closed to this member: %s")
+                    self._log_and_switch_server(error, logging.INFO, "%s is closed to this member: %s")
                 else:
-                    self._failed(error, logging.ERROR, f"%s refuses this client, trying again every {pause:g} s: %s")
+                    self._log_and_switch_server(
+                        error, logging.ERROR, f"%s refuses this client, trying again every {pause:g} s: %s"
+                    )
                 await asyncio.sleep(pause)
 
     def _retrying(self, is_transient: Callable[[TransferError], bool], warning: str) -> AsyncRetrying:
@@ -134,19 +142,23 @@ class Membership:
             if not (isinstance(error, TransferError) and is_transient(error)):
                 return False
             if self._has_hub and error.code == ErrorCode.UNAVAILABLE:
-                self._failed(error, logging.INFO, "waiting for the job at %s: %s")
+                self._log_and_switch_server(error, logging.INFO, "waiting for the job at %s: %s")
             else:
-                self._failed(error, logging.WARNING, warning)
+                self._log_and_switch_server(error, logging.WARNING, warning)
             return True
 
         return AsyncRetrying(retry=retry_if_exception(retries), wait=self._pause)
 
     def _pause(self, state: RetryCallState) -> float:
-        """Return the pause before the next try. At a hub, it adds at most a tenth to the time waited so far."""
-        pause = pause_seconds(state.attempt_number, self._secret)
-        return min(pause, max(HUB_PAUSE_SECONDS, state.idle_for / 10)) if self._has_hub else pause
+        """Return the pause before the next try."""
+        backoff = pause_seconds(state.attempt_number, self._secret)  # the secret makes it differ among clients
+        if not self._has_hub:
+            return backoff
+        # The job may start at any moment, so a pause adds at most a tenth to the time waited so far.
+        longest = max(HUB_PAUSE_SECONDS, state.idle_for / 10)
+        return min(backoff, longest)
 
-    def _failed(self, error: TransferError, level: int, message: str) -> None:
+    def _log_and_switch_server(self, error: TransferError, level: int, message: str) -> None:
         """Log an error unless it is repeated, and go on to the next address of the server."""
         if error.message != self._problem:
             _log.log(level, message, self._transfer.server_url, error.message)
@@ -154,7 +166,8 @@ class Membership:
         self._transfer.try_next_server()
 
     def _accept(self, registered: RegisteredAnswer) -> None:
-        self._problem = self._round = None
+        self._problem = None
+        self._round = None
         self._transfer.token = registered.token
         self._index = registered.client
         self._transfer.piece_bytes = registered.piece_bytes
@@ -167,9 +180,11 @@ class Membership:
 
     async def _serve(self) -> None:
         """Fetch requests, and answer each in a task of its own, until the server requires a new registration."""
-        received: tuple[str, ...] = ()
+        received: tuple[str, ...] = ()  # the ids of the requests that the next poll acknowledges
         loop = asyncio.get_running_loop()
-        retrying = self._retrying(lambda error: error.retryable or error.code not in _AGAIN, "%s does not answer: %s")
+        retrying = self._retrying(
+            lambda error: error.retryable or error.code not in _REGISTER_AGAIN, "%s does not answer: %s"
+        )
         while True:
             began = loop.time()
             try:
@@ -177,7 +192,8 @@ class Membership:
             except TransferError:
                 _log.info("the aggregator at %s requires a new registration", self._transfer.server_url)
                 return
-            taken = answer.requests[: MAX_REQUESTS - len(self._answering)]  # the server sends the others again
+            free_places = MAX_REQUESTS - len(self._answering)
+            taken = answer.requests[:free_places]  # the server sends the others again
             if not taken:
                 await asyncio.sleep(max(began + SHORTEST_POLL_SECONDS - loop.time(), 0.0))
             if self._problem is not None:
@@ -219,12 +235,18 @@ class Membership:
             raise TransferError(f"invalid answer: {first_error(error.errors())}", retryable=True) from error
 
     async def _answer(self, request: MemberRequest) -> None:
-        """Call the API, and send its answer. If that fails for good, send the cause; else the operator asks again."""
-        describe = self._service.describer(request)
+        """Call the API, and send its answer.
+
+        If this answer can never arrive, as when it is too large, a short one with the cause replaces it. After any
+        other failure, the operator asks again.
+        """
+        describe = self._service.describer(request)  # for the audit log
         status, raw = await call(self._api, request)
         answer = MemberAnswer(boot_id=self._service.boot_id, status=status, body=raw.decode())
         error = await self._deliver(request, answer, describe(answer))
-        if error is not None and not error.retryable and error.code in (None, ErrorCode.TOO_LARGE):
+        if error is None or error.retryable:
+            return
+        if error.code in (None, ErrorCode.TOO_LARGE):  # an error without a code is not the server's, as from a proxy
             _log.warning("the answer to %s %s cannot be delivered: %s", request.method, quote(request.path), error)
             answer = undelivered(answer, error.message)
             await self._deliver(request, answer, describe(answer))

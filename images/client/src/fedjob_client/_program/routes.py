@@ -2,6 +2,8 @@
 
 Each route parses its message and calls the client's `Service`. A *host* is one process for many clients. A *member*, a
 client at a site, opens no port for these routes: it fetches the requests from its server, and calls them in memory.
+The service and the API's texts call it an *outside* or *external* client. In a secure sum, the *roster* lists the
+parties that mask their inputs, and the *seal* is the final list of those that count.
 """
 
 import logging
@@ -40,6 +42,7 @@ from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.wire import MAX_MESSAGE
 
+# The routes of earlier releases stay, for their operators.
 job_router = APIRouter(tags=["job"], routes=[*released_router.routes])
 
 _log = logging.getLogger(__name__)
@@ -94,13 +97,21 @@ async def info(request: Request) -> Response:
         return answer(service.host.info)
     loaded = service.loaded
     index = service.settings.index or 0
-    if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
+    is_replacing_trainer = loaded is not None and loaded.current_trainer is None
+    if is_replacing_trainer and service.last_info is not None:
         return answer(service.last_info)
     config = None if loaded is None else loaded.config
     backend, problem = _placement(service)
     data = {} if loaded is None else data_info(loaded)
     if service.guard and service.guard.pending_rows.writes:
-        data["examples"] = None  # two jobs that never enter the history could differ by one patient
+        # The site has not yet recorded this job's rows, so nothing stops another job on nearly the same rows. Their
+        # two counts could reveal one patient.
+        data["examples"] = None
+    # A member keeps these details to itself: they describe the site's machine, and may quote an exception.
+    tells_device_details = not service.is_outside
+    gpu_fields = {}
+    if tells_device_details and loaded is not None:
+        gpu_fields = gpu_use(loaded.config, loaded.trainer)
     service.last_info = ClientInfo(
         job_uid=config.job_uid if config else None,
         role=config.role if config else Role.TRAINER,
@@ -109,9 +120,8 @@ async def info(request: Request) -> Response:
         backend=backend,
         identity=service.handshake.job.party.identity.public if service.handshake else None,
         steps=tuple(Purpose),
-        # A member keeps it to itself: it describes the site's machine, and may quote an exception.
-        device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
-        **({} if loaded is None or service.is_outside else gpu_use(loaded.config, loaded.trainer)),
+        device_problem=problem[:MAX_MESSAGE] if problem and tells_device_details else None,
+        **gpu_fields,
         **data,
     )
     return answer(service.last_info)
@@ -135,10 +145,12 @@ async def dismiss(request: Request) -> Response:
         _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
     else:
         _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
-        if service.is_outside and service.guard is None:
+        is_started_by_agent = service.guard is not None  # in a federation, for this job alone
+        if service.is_outside and not is_started_by_agent:
             _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
     response = await info(request)
-    if service.settings.config is not None:
+    is_pod_or_local_process = service.settings.config is not None  # it got its job at its start
+    if is_pod_or_local_process:
         response.background = BackgroundTask(exit_now, EXIT_FATAL)
     return response
 
@@ -151,10 +163,12 @@ def service_of(request: Request) -> Service:
 
 def backend_of(service: Service) -> Literal["cpu", "gpu"]:
     """Return the device that the trainer computes on, or that of simple trainings if there is no job."""
-    return _placement(service)[0]
+    backend, _ = _placement(service)
+    return backend
 
 
 def _placement(service: Service) -> Placement:
+    """Return the device, and the reason if it is the CPU although a GPU is allowed."""
     if service.host is not None:
         return service.host.info.backend, service.host.info.device_problem
     if service.loaded is None:

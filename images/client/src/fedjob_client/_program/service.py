@@ -3,6 +3,9 @@
 A client in a pod gets its job at its start. A *member* runs at a site and gets jobs from another organisation's server,
 through `Service.take_job`; each passes the site's policy, and every message is audited. A *host* is one process for
 many clients of a job.
+
+In a federation, the site's *agent* starts a member for one job, with a *mandate*: the record of what the site has
+approved. A *party* is a participant in secure aggregation, and its *handshake* the exchange of masks with the others.
 """
 
 import asyncio
@@ -82,17 +85,22 @@ class Service:
         self.settings = settings
         self.boot_id = uuid.uuid4().hex
         self.recorder = recorder
-        self._taking = asyncio.Lock()
+        self._job_lock = asyncio.Lock()
         self.worker = Worker(hides_details=self._hides_errors)
-        folder = settings.state_dir if self.is_outside else None
+        member_folder = settings.state_dir if self.is_outside else None
         self.guard: MandateGuard | None = None
+        """Refuses whatever differs from the mandate; ``None`` without one."""
         self._reporter: RefusalReporter | None = None
+        """Tells the agent of refusals."""
+        approved = None
         if mandate := mandate_of(settings.site):
-            assert folder is not None
-            self.guard = MandateGuard(mandate, folder)
+            assert member_folder is not None
+            self.guard = MandateGuard(mandate, member_folder)
             self._reporter = RefusalReporter(mandate, settings.site)
-        self._auditor = Auditor(folder / AUDIT_FILE if folder else None, mandate.analysis if mandate else None)
-        self._refusal: tuple[str, str] | None = None
+            approved = mandate.analysis
+        audit_file = member_folder / AUDIT_FILE if member_folder else None
+        self._auditor = Auditor(audit_file, approved)
+        self._logged_refusal: tuple[str, str] | None = None
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
             self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
@@ -104,17 +112,14 @@ class Service:
         self.host: LoadedHost | None = None
         self._steps: Steps | None = None
         if isinstance(loaded, LoadedHost):
-            self.host = host = loaded
-            turns = Turns(host.clients, os.environ.get(TERMINATION_LOG_VARIABLE), worker=self.worker)
-            self._take_steps(turns, host.config, host.config, host.party)
-            self.steps.observe = lambda job, _: host.observe(job)
+            self._begin_host(loaded)
         elif loaded is not None:
             self._begin(loaded, loaded.config, party_of(loaded.config, settings))
 
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> object:
-            """Return an attribute that a release had."""
+            """Return an attribute that an earlier release had, for code that still uses it."""
             return moved(__name__, "service_attribute")(self, name)
 
     @property
@@ -126,17 +131,28 @@ class Service:
 
     @property
     def handshake(self) -> Handshake | None:
-        """The party, if the job has secure sums."""
+        """The party's exchange of masks, if the job has secure sums."""
         return self._steps.handshake if self._steps else None
 
     @property
     def is_outside(self) -> bool:
-        """True for an external client, whose server another organisation may run."""
+        """True for a member."""
         return bool(self.settings.server_urls)
 
     @property
+    def _is_started_by_agent(self) -> bool:
+        return self.guard is not None
+
+    @property
     def _hides_errors(self) -> bool:
+        """True if the server learns only the type of a trainer's exception, whose message may quote the data."""
         return self.is_outside and self.settings.site.report.errors == "type"
+
+    def _begin_host(self, host: LoadedHost) -> None:
+        self.host = host
+        turns = Turns(host.clients, os.environ.get(TERMINATION_LOG_VARIABLE), worker=self.worker)
+        self._take_steps(turns, config=host.config, asked=host.config, party=host.party)
+        self.steps.observe = lambda job, _: host.observe(job)
 
     def _begin(self, loaded: Loaded, asked: ClientConfig, party: Party | None) -> None:
         """Start to work for a job; ``asked`` is its configuration before the site's policy was applied."""
@@ -146,9 +162,10 @@ class Service:
             loaded.check_preparation = self.guard.check_preparation
         if self.is_outside:
             self._auditor.begin(asked, loaded, self.settings.site)
-        self._take_steps(Turns(loaded, None, worker=self.worker), loaded.config, asked, party)
+        self._take_steps(Turns(loaded, termination_log=None, worker=self.worker), loaded.config, asked, party)
 
     def _take_steps(self, turns: Turns, config: ClientConfig, asked: ClientConfig, party: Party | None) -> None:
+        """Get ready for a job's steps. ``turns`` runs the code of its clients, one at a time."""
         self.worker.hides_details = self._hides_errors or config.privacy is not None
         self.transfer.job_uid = config.job_uid
         site = self.settings.site
@@ -174,20 +191,24 @@ class Service:
             self._auditor.write(about, self.transfer.server_url)
 
     def describer(self, request: MemberRequest) -> Callable[[MemberAnswer], Outgoing]:
-        """Return a function that describes answers to a request. It names this job, even after the next began."""
+        """Return a function that describes the answer to a request, for the audit log.
+
+        It names the job that the client has at this moment, even if another has begun when the answer is ready. Only
+        the answer to ``join`` names the new job.
+        """
         job = self.loaded.config if self.loaded else None
-        secure = self.handshake
-        subject = self._auditor.subject
+        handshake = self.handshake
+        subject_at_request = self._auditor.subject
 
         def describe(answer: MemberAnswer) -> Outgoing:
-            about = described(request, answer, job, secure.proofs if secure else {})
-            job_fields = self._auditor.subject() if about.task == "join" else subject()
+            about = described(request, answer, job, handshake.proofs if handshake else {})
+            job_fields = self._auditor.subject() if about.task == "join" else subject_at_request()
             return replace(about, subject=about.subject or job_fields)
 
         return describe
 
     async def take_job(self, config: ClientConfig) -> None:
-        """Assign a job to an external client. Repeated requests are idempotent.
+        """Assign a job to a member. Repeated requests are idempotent.
 
         Raises:
             Refusal: ``forbidden``: this client did not register. ``bad-request``: trainer or data cannot be used.
@@ -203,17 +224,18 @@ class Service:
             party = party_of(config, self.settings)
         except ClientError as error:
             why = printable(str(error)[:MAX_REFUSAL])
-            if self._refusal != (config.job_uid, why):  # the operator asks every few seconds
-                self._refusal = config.job_uid, why
+            if self._logged_refusal != (config.job_uid, why):  # the operator asks every few seconds
+                self._logged_refusal = config.job_uid, why
                 _log.error("job %s is refused: %s: %s", config.job_name, error.reason, why)
             raise self._refused(error, why) from error
-        async with self._taking:
+        async with self._job_lock:
             if self.loaded is not None and self.loaded.config == config:
                 return
             if config.data.name in {"csv", *SURVEYED}:
-                load_libraries()
+                load_libraries()  # pyarrow: a first import in the thread below could crash the process
             try:
                 loaded = await asyncio.to_thread(self._load, config)
+                # Refuse a job whose demands on privacy cannot be met, before it replaces the current one.
                 await asyncio.to_thread(admit, loaded, may_create_ledger=True)
             except ClientError as error:
                 _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
@@ -238,7 +260,12 @@ class Service:
         )
 
     def _load(self, config: ClientConfig) -> Loaded:
-        # A training tells its number of rows at once, for the weights, and so enters the history at once.
+        """Load a member's job.
+
+        A site may keep a history of the rows that jobs have used, to refuse nearly equal sets. Under an agent, an
+        analysis enters it only with its first task, since another site may still refuse it. A training enters it at
+        once, because it announces its number of rows.
+        """
         if self.guard is None or config.traits.trains:
             return load_job(config, self.settings)
         self.guard.pending_rows.writes.clear()  # of an earlier try, which has failed
@@ -251,19 +278,25 @@ class Service:
         return Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}")
 
     async def _end_job(self) -> None:
-        """End the current job. It takes no task meanwhile, whose result the audit log would give to the next job."""
+        """End the current job.
+
+        Its steps are removed first. A task that arrived meanwhile would appear in the audit log under the next job.
+        """
         steps = self._steps
         self._steps = None
         self.loaded = None
         if steps is not None:
             await steps.close()
         await self.close()
-        if self.settings.state_dir is not None and self.guard is None:  # only the agent knows which jobs have ended
+        # Under an agent, other jobs may be running, and only the agent knows which have ended.
+        if self.settings.state_dir is not None and not self._is_started_by_agent:
             await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
 
     async def keep_model(self, model: ModelOrigin) -> None:
         """Fetch the final model of a member's job, for predictions and for the export of its own model."""
-        if self.loaded is None or not self.is_outside or self.guard:  # an agent fetches it itself
+        if self.loaded is None or not self.is_outside:
+            return
+        if self._is_started_by_agent:  # the agent fetches the model
             return
         config = self.loaded.config
         folder = self.loaded.context.state_folder

@@ -1,4 +1,8 @@
-"""The routes for people: the page of the API, a training without a job, and predictions."""
+"""The routes of a client for people: the page of the API, a training without a job, and predictions.
+
+``service.loaded`` is the client's job, if it has one. Otherwise the `Lab` trains on synthetic data, and keeps that
+model. *Samples* are held-out examples, which a request may ask for in place of sending inputs.
+"""
 
 from typing import Any, Final
 
@@ -79,11 +83,13 @@ async def predict(request: Request) -> Response:
     content_type = request.headers.get("Content-Type", "")
     is_form = content_type.startswith("multipart/form-data")
     body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
-    kind = examples_kind(service)
+    takes_images_or_texts = bool(examples_kind(service))
     id_column = request.query_params.get("id")
-    if is_form and kind:
+    if is_form and takes_images_or_texts:
         return await predict_for_examples(service, request, PredictRequest(), listed_files(content_type, body))
-    if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:
+    reads_csv = service.loaded is not None and service.loaded.context.column_order is not None
+    has_csv_files = is_form and reads_csv and "size" not in request.query_params  # with a size, they are images
+    if service.loaded and has_csv_files:
         return await predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
     if is_form and service.loaded and service.loaded.table is not None:
         files = uploaded_files(content_type, body)
@@ -94,10 +100,7 @@ async def predict(request: Request) -> Response:
         wanted = PredictRequest(inputs=rows)
     else:
         wanted = _parse(PredictRequest, body)
-    if wanted.start and not (kind and wanted.samples):
-        raise Refusal(ErrorCode.BAD_REQUEST, "start: only for samples of pictures and texts; remove it")
-    if (wanted.inputs is None) == (wanted.samples is None):
-        raise Refusal(ErrorCode.BAD_REQUEST, 'expected {"inputs": [...]} or {"samples": 10}, exactly one of them')
+    _check_fields(wanted, takes_images_or_texts=takes_images_or_texts)
     if service.loaded is None:
         if wanted.inputs is None:
             raise Refusal(ErrorCode.BAD_REQUEST, 'samples require the data of a job; use {"inputs": [...]}')
@@ -105,14 +108,25 @@ async def predict(request: Request) -> Response:
         return outputs_answer(predict_simple(lab.trained(), as_numbers(wanted.inputs)), round_number=None, labels=None)
     if wanted.samples is not None:
         _check_samples(service, request)
-    if kind:
-        return await predict_for_examples(service, request, wanted, ())
+    if takes_images_or_texts:
+        return await predict_for_examples(service, request, wanted, files=())
     if service.loaded.table is not None:
-        return await predict_for_table(service, service.loaded, wanted, {}, id_column)
+        return await predict_for_table(service, service.loaded, wanted, files={}, id_column=id_column)
     return await predict_for_job(service, service.loaded, wanted, size)
 
 
+def _check_fields(wanted: PredictRequest, *, takes_images_or_texts: bool) -> None:
+    may_have_start = takes_images_or_texts and wanted.samples
+    if wanted.start and not may_have_start:
+        raise Refusal(ErrorCode.BAD_REQUEST, "start: only for samples of pictures and texts; remove it")
+    has_inputs = wanted.inputs is not None
+    has_samples = wanted.samples is not None
+    if has_inputs == has_samples:
+        raise Refusal(ErrorCode.BAD_REQUEST, 'expected {"inputs": [...]} or {"samples": 10}, exactly one of them')
+
+
 def _check_samples(service: Service, request: Request) -> None:
+    """Refuse to show held-out examples at another organisation's site, or without the client's token."""
     if service.is_outside:
         raise Refusal(ErrorCode.FORBIDDEN, "this client does not share its held-out examples; send inputs")
     if not service.settings.accepts(request.headers.get(routes.TOKEN_HEADER)):
@@ -122,12 +136,15 @@ def _check_samples(service: Service, request: Request) -> None:
 
 
 def _form_limit(loaded: Loaded | None) -> int:
-    """Return the largest form. A model server takes large tables, most of all the one of ``fedjob predict``."""
+    """Return the most bytes of an uploaded form. Only a model server for tables or CSV files takes large ones."""
     if loaded is None or loaded.config.role is not Role.SERVER:
         return routes.MAX_JSON_BODY_BYTES
-    if loaded.context.column_order is None and loaded.table is None:
+    takes_rows = loaded.context.column_order is not None or loaded.table is not None
+    if not takes_rows:
         return routes.MAX_JSON_BODY_BYTES
-    return FORM_MARGIN + (routes.MAX_TABLE_BYTES if loaded.config.model_file else MAX_SERVED_TABLE_BYTES)
+    if loaded.config.model_file:  # `fedjob predict` has started this server on the user's own machine
+        return FORM_MARGIN + routes.MAX_TABLE_BYTES
+    return FORM_MARGIN + MAX_SERVED_TABLE_BYTES
 
 
 def _parse(model: type[Any], raw: bytes) -> Any:

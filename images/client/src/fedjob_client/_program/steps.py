@@ -3,6 +3,9 @@
 A step is a *round*, whose result goes to the aggregator, or a *statistic* such as an evaluation, whose result goes back
 to the operator. Its *work* computes each client's answer. Its *delivery* sends the answers singly, as a partial sum,
 or masked. Posting a step again joins the runner that has it.
+
+A step's *base* is the model that it starts from. In a secure sum, this process is a *party*. It masks its input once
+it has the *roster*, the list of all parties. Later it *reveals* the seed of its self mask, so that the sum can be read.
 """
 
 from collections.abc import Callable, Iterable
@@ -50,15 +53,16 @@ class Steps:
 
     config: ClientConfig
     turns: Turns
+    """Runs the code of this process's clients, one at a time."""
     transfer: Transfer
     recorder: MetricsRecorder
     site: SitePolicy = field(default_factory=SitePolicy)
     handshake: Handshake | None = None
-    """Set if the job has secure sums."""
+    """This party's exchange of masks, if the job has secure sums."""
     observe: Callable[[Loaded, EncodedUpdate | None], None] = lambda *_: None
     """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
     guard: MandateGuard | None = None
-    """Set if the site has approved an analysis."""
+    """In a federation: refuses whatever the site has not approved."""
     round: Runner | None = field(default=None, init=False)
     statistic: Runner | None = field(default=None, init=False)
     _pace: SumPace = field(default_factory=SumPace, init=False)
@@ -73,14 +77,16 @@ class Steps:
         self._check_masks(posted)
         if self.guard is not None:
             self.guard.check_task(posted)
-        if posted.destination is None:
+        if _is_statistic(posted):
             if self.round is not None and posted.base and posted.base.round >= self.round.task.round:
-                self.round.delivery.drop_delivered()  # the round is committed, and its model needs the memory
+                self.round.delivery.drop_delivered()  # the round is committed, so free its updates for the new model
             self.statistic = self._run(self.statistic, posted)
             return self.statistic
         self._check_round(posted)
-        self.round = self._run(self.round, self._with_own_seeds(posted) if posted.masked_attempt else posted)
-        program_fields["round"] = posted.round
+        if posted.masked_attempt:
+            posted = self._with_own_seeds(posted)
+        self.round = self._run(self.round, posted)
+        program_fields["round"] = posted.round  # for the lines of the log
         return self.round
 
     async def answer(self, posted: StepTask, seconds: float) -> StepView:
@@ -126,7 +132,8 @@ class Steps:
 
     async def close(self) -> None:
         """Cancel everything. A training stops at its next check."""
-        await cancel_all([task for runner in (self.round, self.statistic) if runner for task in runner.cancel()])
+        runners = [runner for runner in (self.round, self.statistic) if runner]
+        await cancel_all([task for runner in runners for task in runner.cancel()])
 
     def _check_roster(self, task: RosterTask) -> None:
         if self.guard is not None:
@@ -138,11 +145,12 @@ class Steps:
         return self.handshake
 
     def _check_masks(self, posted: StepTask) -> None:
+        """Refuse a step that is plain although the job masks its kind, or the other way round."""
         if self.handshake is None and posted.masked_attempt is None:
             return
         privacy = self._party().job.config.privacy
         statistic = STATISTICS.get(posted.purpose)
-        needs_masks = statistic.is_masked(privacy) if statistic else posted.round > 0
+        needs_masks = statistic.is_masked(privacy) if statistic else posted.round > 0  # the initial model is plain
         if needs_masks and not posted.masked_attempt:
             raise Refusal(ErrorCode.FORBIDDEN, "this job has secure aggregation, so its clients take no plain tasks")
         if posted.masked_attempt and not needs_masks:
@@ -151,7 +159,9 @@ class Steps:
     def _check_round(self, posted: StepTask) -> None:
         if self.config.role is not Role.TRAINER:
             raise Refusal(ErrorCode.FORBIDDEN, f"{self.config.name} does not train: its role is {self.config.role}")
-        if (posted.queries is not None) != bool(posted.round and self.config.traits.has_queries):
+        has_queries = posted.queries is not None  # further questions to the sites within the round
+        expects_queries = posted.round > 0 and self.config.traits.has_queries
+        if has_queries != expects_queries:
             problem = "the task and the job's algorithm disagree on whether this round has queries"
             raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use the same version for operator and clients")
         if posted.round == 0:
@@ -162,7 +172,11 @@ class Steps:
             )
 
     def _with_own_seeds(self, posted: StepTask) -> StepTask:
-        """Take the seeds from the job. With one of its choice, a server would learn the difference of two updates."""
+        """Replace the server's seeds by the party's own.
+
+        A server that could choose them could ask for the same training twice, with another seed for one client. The two
+        sums would then show the difference of that client's two updates.
+        """
         assert posted.config is not None
         job = self._party().job
         number = posted.round
@@ -177,50 +191,57 @@ class Steps:
         return posted.model_copy(update={"seeds": seeds, "config": posted.config.model_copy(update={"seed": 0})})
 
     def _run(self, runner: Runner | None, posted: StepTask) -> Runner:
+        """Pass a step to the current runner if that does the same work; otherwise replace the runner."""
         task = _task_of(posted)
-        following = machine.accept(runner.task if runner else None, task)
+        current = runner.task if runner else None
+        accepted = machine.accept(current, task)  # refuses an outdated one
         if runner is None or runner.task.work != task.work:
             if runner is not None:
                 runner.cancel()
             work = GuardedWork(self._work(posted), self.guard) if self.guard else self._work(posted)
             masking = partial(QueryMasks, self.handshake, self._check_roster) if self.handshake else None
             runner = Runner(task, work, self._delivery(posted), self.turns, self.transfer, make_masking=masking)
-        runner.redirect(following)
+        runner.redirect(accepted)
         return runner
 
     def _work(self, posted: StepTask) -> Work:
-        if posted.destination is None:
+        if _is_statistic(posted):
             return StatisticWork(posted, self.site, self.recorder)
         if trains_together(posted):
             return GroupWork(posted, self.site, self.recorder, lambda job: self.observe(job, None))
         return RoundWork(posted, self.site, self.recorder, self.observe)
 
     def _delivery(self, posted: StepTask) -> Delivery:
-        if posted.destination is None:
+        if _is_statistic(posted):
             if posted.masked_attempt:
                 return MaskedReply(posted, self.recorder, self._party())
             return Replies(posted, self.recorder)
         audit_line = training_in(self.config, posted.round)
         if posted.masked_attempt:
             return MaskedUpload(posted, self.transfer, self.recorder, audit_line, self._party())
-        if posted.round > 0 and len(self.turns.clients.indices) > 1:
+        has_several_clients = len(self.turns.clients.indices) > 1
+        if posted.round > 0 and has_several_clients:
             return PartialSums(posted, self.transfer, self.recorder, audit_line, self._pace)
         return SingleUploads(posted, self.transfer, self.recorder, audit_line)
 
     def _upload_masked(self, session: Session, target: Destination) -> None:
+        """Let the round's runner upload its masked update, once the roster of its sum (``session``) is accepted."""
         runner = self.round
         name = session.name
         if runner is None or runner.posted.sum_name != name or not isinstance(runner.delivery, MaskedUpload):
             raise Refusal(
                 ErrorCode.NOT_FOUND, f"this party has no update for attempt {name.attempt} of round {name.round}"
             )
-        if not runner.delivery.has_roster(session, target.term):
+        is_repeated = runner.delivery.has_roster(session, target.term)
+        if not is_repeated:
+            # EACH_CLIENT is a placeholder, which becomes the index of a client that fails.
             target = target.model_copy(update={"failure_url": target.failure_url + EACH_CLIENT})
             posted = runner.posted.model_copy(update={"destination": target})
             runner.resume(machine.resume(runner.task, _task_of(posted)))
             runner.delivery.take_roster(session, posted)
 
     def _view(self, runner: Runner) -> StepView:
+        """Return a step's state with the metrics that the site allows; in a job with privacy, without any."""
         privacy = self.config.privacy
         if privacy is None:
             return runner.view(self.site.shown(runner.work.progress.metrics))
@@ -228,6 +249,10 @@ class Steps:
         if privacy.differential:  # the epoch in which a training ends may depend on the data
             return view.model_copy(update={"epoch": 0})
         return view
+
+
+def _is_statistic(posted: StepTask) -> bool:
+    return posted.destination is None  # it uploads nothing to the aggregator
 
 
 def _task_of(posted: StepTask) -> machine.Task:

@@ -51,30 +51,34 @@ def guard_rows(
     make_history: Callable[..., RowHistory] = RowHistory,
 ) -> None:
     """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
-    offer = offer_of(config.data)
+    offer = offer_of(config.data)  # the site's conditions for these data
     limits = site.statistics or Disclosure()
-    if offer is None or offer.strict is None or record_demand(config):  # a refusal would tell what the noise hides
+    if offer is None or offer.strict is None:
+        return
+    has_differential_privacy = record_demand(config) is not None
+    if has_differential_privacy:  # a refusal would tell what the noise hides
         return
     history = None
     if folder is not None:
         history = make_history(folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial)
-    if (examples := examples_of(trainer)) is not None:
+    if (examples := examples_of(trainer)) is not None:  # images or texts
         if history:
-            history.use(_listed(examples), used_rows(examples.site, (), limits.min_cell))
+            history.use(_as_whole_file(examples), used_rows(examples.site, columns=(), min_cell=limits.min_cell))
     elif (table := table_of(trainer)) is not None:
         _check_has_rows(site, table)
         if history:
             table._keep_history(history)  # noqa: SLF001 - no part of the released class
-    elif config.data.name not in SURVEYED:  # a trainer that does not ask for those reads the files itself
+    elif config.data.name not in SURVEYED:  # arrays or csv; under the other names, a custom trainer reads the files
         dataset = trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()
         split = dataset.train
         has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
         check_examples(split, offer.min_cell, has_classes=has_classes)
         if history:
-            history.use(*_used_examples(context.data, offer, split))
+            file, row_sets = _used_examples(context.data, offer, split)
+            history.use(file, row_sets)
 
 
-def _listed(trainer: ExampleTrainer) -> WholeFile:
+def _as_whole_file(trainer: ExampleTrainer) -> WholeFile:
     """Return a site's examples as the history compares them: an image by its path, and a text by its content."""
     listing = trainer.site.train.listing
     labels = {} if listing.label is None else {"y": _codes(listing.label)}
@@ -87,14 +91,14 @@ def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeF
     """Return the file of a job on arrays or on ``csv``, and the sets of its rows that the job uses."""
     if data.name != CSV:
         return of_examples(split), [RowSet(ANALYSED, np.arange(len(split)))]
-    # Another job may read the same file as a table.
+    # Another job may read the same file as a table, so the history gets it in that form.
     form = FileFormat(**{name: value for name, value in data.parameters.items() if name in FileFormat.model_fields})
     file = read_whole(data, form, offer, cast("Cell | None", data.parameters.get("group")))
     all_rows = RowSet(ANALYSED, np.arange(file.rows))
     has_test_file = any(map(data.parameters.get, TEST_PATHS))
     if has_test_file:
         return file, [all_rows]
-    training_rows = RowSet(ANALYSED, _rows(file.rows, file.patients))
+    training_rows = RowSet(ANALYSED, _rows(file.rows, file.patients))  # those that csv does not hold out
     return file, [training_rows, all_rows]
 
 

@@ -1,6 +1,7 @@
-"""Count the different tasks that a member has taken under each round's number, across its restarts.
+"""Count the different tasks that a site's client has taken under each round's number, across its restarts.
 
-Without a limit, a server could ask any number of questions within the approved rounds.
+A site approves a number of rounds. Without a limit, a server could ask any number of questions by giving them all the
+same round. The file has a line ``PURPOSE ROUND DIGEST`` for each task.
 """
 
 import os
@@ -14,13 +15,14 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._storage.durable import write_durably
 
 MAX_MODELS: Final = 3
-"""A round that has diverged is repeated from another model."""
+"""The limit for tasks on a model. It is above 1, since a round that has diverged is repeated from another model."""
 MAX_QUESTIONS: Final = 20
-"""The survey asks again whenever the answers change its question, or a site comes or goes."""
+"""The limit for other tasks. The survey of the sites' columns asks again whenever the answers change its question, or
+a site comes or goes."""
 
 
 class TaskHistory:
-    """The tasks of one analysis, in a file that only this process writes."""
+    """The tasks of one approved job, in a file that only this process writes."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -33,7 +35,8 @@ class TaskHistory:
         known = self._digests[step]
         if digest in known:
             return True
-        limit = MAX_MODELS if task.base else MAX_QUESTIONS
+        is_on_model = task.base is not None
+        limit = MAX_MODELS if is_on_model else MAX_QUESTIONS
         if len(known) >= limit:
             return False
         with self._file.open("ab") as stream:
@@ -45,8 +48,9 @@ class TaskHistory:
 
     @cached_property
     def _digests(self) -> defaultdict[str, set[str]]:
+        """The digests of the stored tasks, by purpose and round."""
         if not self._file.exists():
-            write_durably(self._file, [])
+            write_durably(self._file, [])  # also syncs the folder, which appending does not
         digests = defaultdict[str, set[str]](set)
         for line in self._file.read_bytes().decode(errors="replace").splitlines():
             step, _, digest = line.rpartition(" ")
