@@ -1,4 +1,4 @@
-"""Prometheus metrics. Labels have values of closed lists only."""
+"""The aggregator's Prometheus metrics. Label values come from fixed lists, so the number of series is bounded."""
 
 import shutil
 from functools import partial
@@ -19,10 +19,11 @@ COMMIT_BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5
 
 
 class MetricsRecorder:
-    """Metrics in a registry of their own; the service counts."""
+    """The metrics of one aggregator, in a registry of their own. The service of rounds updates them."""
 
     def __init__(self) -> None:
-        self.registry = registry = program_registry(PREFIX)
+        registry = program_registry(PREFIX)
+        self.registry = registry
         counter = partial(Counter, namespace=PREFIX, registry=registry)
         gauge = partial(Gauge, namespace=PREFIX, registry=registry)
         histogram = partial(Histogram, namespace=PREFIX, registry=registry)
@@ -38,7 +39,7 @@ class MetricsRecorder:
         self.accepted = counter("updates_accepted", "Updates that were verified and added to a round's sums.")
         self.refused = counter("updates_refused", "Refused uploads, by the error code of the response.", ["code"])
         for code in ErrorCode:
-            self.refused.labels(code)
+            self.refused.labels(code)  # creates the series, so that it shows 0 before the first refusal
         self.judged = counter("updates_judged", "Rejected or adjusted updates, by verdict.", ["verdict"])
         for verdict in Verdict:
             self.judged.labels(verdict)

@@ -27,13 +27,14 @@ class TrainingDesk:
 
     def __init__(self, registrations: Registrations, *, least_clients: int = 1, places: int = 0) -> None:
         self._registrations = registrations
-        self._least = least_clients
+        self._min_clients = least_clients
         self._places = places
+        """The least number of slots for clients in a session."""
         self.report = SessionReport(state=SessionState.IDLE, session=0)
         """The last report of `fedjob server`."""
-        self._reported = -math.inf
+        self._reported_at = -math.inf
         self._instruction: SessionInstruction | None = None
-        self._stopped = 0
+        self._session_to_stop = 0
         """Number of the last session that was asked to end."""
         self._changed = asyncio.Event()
 
@@ -61,14 +62,15 @@ class TrainingDesk:
                 does not run or cannot start the session.
         """
         await self.first_report()
-        await self._registrations.settled()
+        await self._registrations.settled()  # after a restart, waits for the earlier clients to return
         self._check_ready()
         number = self.report.session + 1
         self.report = self.report.model_copy(update={"refused": None})
         self._instruction = SessionInstruction()  # refuses other requests, but is not handed out yet
         try:
-            clients = await self._registrations.compact(self._places)
-            instruction = self._instruction = SessionInstruction(session=number, request=request, clients=clients)
+            num_clients = await self._registrations.compact(self._places)  # drops those that are not connected
+            instruction = SessionInstruction(session=number, request=request, clients=num_clients)
+            self._instruction = instruction
             self._changed.set()
             await self._until_accepted(number)
         finally:
@@ -84,23 +86,24 @@ class TrainingDesk:
         await self.first_report()
         if self.report.state is SessionState.IDLE:
             raise Refusal(ErrorCode.UNAVAILABLE, "no training session is in progress")
-        self._stopped = self.report.session
-        return self._stopped
+        self._session_to_stop = self.report.session
+        return self._session_to_stop
 
     async def first_report(self) -> None:
         """Wait a while for the first report after the start: a session may be running."""
-        await wait_while(lambda: self._reported < 0, self._changed, FIRST_SECONDS)
+        await wait_while(lambda: self._reported_at < 0, self._changed, FIRST_SECONDS)
 
     def _check_ready(self) -> None:
         """Refuse a request if no session can start now."""
         if self.state is SessionState.CLIENTS_TRAINING:
-            now = self.report.message or "it is starting"
-            raise Refusal(ErrorCode.TRAINING_IN_PROGRESS, f"{self.state}: a session is in progress: {now}")
-        if time.monotonic() - self._reported > SILENT_SECONDS:
+            progress = self.report.message or "it is starting"
+            raise Refusal(ErrorCode.TRAINING_IN_PROGRESS, f"{self.state}: a session is in progress: {progress}")
+        if time.monotonic() - self._reported_at > SILENT_SECONDS:
             raise Refusal(ErrorCode.UNAVAILABLE, "this server cannot train; start it with `fedjob server`")
-        if (connected := self._registrations.connected()) < self._least:
-            detail = f"{connected} clients are registered, a session needs {self._least}; start them with SERVER_URL"
-            raise Refusal(ErrorCode.UNAVAILABLE, f"{detail} and CLIENT_URL")
+        connected = self._registrations.connected()
+        if connected < self._min_clients:
+            detail = f"{connected} clients are registered, a session needs {self._min_clients}"
+            raise Refusal(ErrorCode.UNAVAILABLE, f"{detail}; start them with SERVER_URL and CLIENT_URL")
 
     async def _until_accepted(self, number: int) -> None:
         await wait_while(
@@ -115,19 +118,20 @@ class TrainingDesk:
     async def exchange(self, report: SessionReport, wait_seconds: float) -> SessionInstruction:
         """Store the report of `fedjob server` and return the next instruction, as soon as there is one."""
         self.report = report
-        self._reported = time.monotonic()
-        if report.is_waiting and report.history:
-            await self._registrations.replace_lost(report.history[-1].clients)
+        self._reported_at = time.monotonic()
+        if report.is_waiting and report.history:  # the session lacks clients, so spare ones take the slots of lost ones
+            running_session = report.history[-1]
+            await self._registrations.replace_lost(running_session.clients)
         declined = self._instruction if report.refused is not None else None
         self._changed.set()
-        if report.session == self._stopped and report.state is SessionState.CLIENTS_TRAINING:
+        if report.session == self._session_to_stop and report.state is SessionState.CLIENTS_TRAINING:
             return SessionInstruction(stops=True)
 
         def new_instruction() -> SessionInstruction | None:
             instruction = self._instruction
-            is_new = (
-                instruction is not None and instruction is not declined and (instruction.session or 0) > report.session
-            )
+            if instruction is None or instruction is declined:
+                return None
+            is_new = (instruction.session or 0) > report.session
             return instruction if is_new else None
 
         await wait_while(lambda: new_instruction() is None, self._changed, wait_seconds)

@@ -1,10 +1,11 @@
-"""The only user of sums, spool and folder: performs one step at a time, in the order of the calls.
+"""Change the aggregator's sums and files: one action at a time, in the order of the calls.
 
-Steps run in a thread, except those on the sums of a small model, which take less time than the switch to it. Called on
-the event loop only.
+Actions run in a thread, except those on the sums of a small model, which take less time than the switch to it. Called
+on the event loop only.
 
-The service hands it the commands of the round state machine: start an attempt, add an upload, commit. The *spool* is
-the file in which updates wait for a strategy that compares them.
+The service hands it the commands of the round state machine: start an attempt, *fold* an upload into the sums, commit.
+The *spool* is the file in which updates wait for a strategy that compares them. A *step* is the algorithm's work in one
+round, from the model that is its *base*. A *party* uploads masked updates, and *seeds* unmask their total.
 """
 
 import asyncio
@@ -80,7 +81,7 @@ class Writer:
         self._provenance = ProvenanceHistory()
         self.budget = ClientBudget(store)
         self._num_waiting = 0
-        """Steps that the thread has not finished."""
+        """Actions that the thread has not finished."""
 
     def next_step(self, spec: RoundSpec, strategy: Strategy | Algorithm) -> RoundStep | None:
         """Return the algorithm's step from a round's base; ``None`` if there is no such model, as in round 0.
@@ -105,7 +106,7 @@ class Writer:
         """
         self._drop_initial()
         step = step or self.next_step(spec, load_for_round(spec, self.own_class))
-        return self._sum(lambda: self._reset(step, spec))
+        return self._perform_on_sums(lambda: self._reset(step, spec))
 
     def fold(self, upload: VerifiedUpload, fold: Fold) -> "asyncio.Future[None]":
         """Add an update; in round 0, keep it as the initial model.
@@ -115,8 +116,8 @@ class Writer:
         """
         if fold.round == 0:
             self._initial = upload
-            return self.perform(lambda: None)
-        return self._sum(lambda: self._add(upload, fold))
+            return self.perform(lambda: None)  # done once the earlier actions are
+        return self._perform_on_sums(lambda: self._add(upload, fold))
 
     def add_sum(self, upload: VerifiedSum, command: AddSum) -> "asyncio.Future[None]":
         """Add a partial sum.
@@ -129,7 +130,7 @@ class Writer:
             assert self._totals is not None
             self._totals.add_sum(upload, weight=command.weight)
 
-        return self._sum(add)
+        return self._perform_on_sums(add)
 
     def add_masked(self, upload: MaskedUpload) -> "asyncio.Future[None]":
         """Add the masked input of a party.
@@ -142,7 +143,7 @@ class Writer:
             assert self._totals is not None
             self._totals.add_masked(upload)
 
-        return self._sum(add)
+        return self._perform_on_sums(add)
 
     def next_query(self, last: QueryTotal | None) -> "asyncio.Future[Query | None]":
         """Return the attempt's first query, or the one after a total; ``None`` at their end.
@@ -168,7 +169,7 @@ class Writer:
         return self.perform(lambda: self._commit(attempt, term))
 
     def perform(self, action: Callable[[], T]) -> "asyncio.Future[T]":
-        """Run a function on the folder in the writer's thread, after all earlier steps."""
+        """Run a function on the folder in the writer's thread, after all earlier actions."""
         self._num_waiting += 1
         future = asyncio.get_running_loop().run_in_executor(self._thread, action)
         future.add_done_callback(self._finished)
@@ -177,10 +178,10 @@ class Writer:
     def end_round(self) -> None:
         """Free the resources that are not needed after a round."""
         self._drop_initial()
-        _ = self._sum(self._drop_spool)
+        _ = self._perform_on_sums(self._drop_spool)
 
     def stop(self) -> None:
-        """Start nothing further; the current step continues."""
+        """Start nothing further; the current action continues."""
         self._thread.shutdown(wait=False, cancel_futures=True)
         if self._totals is not None:
             self._totals.updates.stop()
@@ -188,11 +189,12 @@ class Writer:
     def _finished(self, _future: object) -> None:
         self._num_waiting -= 1
 
-    def _sum(self, action: Callable[[], None]) -> "asyncio.Future[None]":
-        """Run a step on the sums: at once if it is short and no other step is waiting."""
+    def _perform_on_sums(self, action: Callable[[], None]) -> "asyncio.Future[None]":
+        """Run an action on the sums: at once if it is short and no other one is waiting."""
         tensors = self._store.tensors
         is_large = tensors is not None and 4 * tensors.elements >= SMALL_MODEL_BYTES
-        if self._num_waiting or is_large or (self._step and self._step.algorithm.traits.has_site_code):
+        has_site_code = self._step is not None and self._step.algorithm.traits.has_site_code  # its sums may be any size
+        if self._num_waiting or is_large or has_site_code:
             return self.perform(action)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
@@ -210,6 +212,7 @@ class Writer:
     # In the thread, or on the event loop while the thread is idle
 
     def _reset(self, step: RoundStep | None, spec: RoundSpec) -> None:
+        """Prepare empty totals, in the memory of the last round's sums if their tensors are the same."""
         self._step = step
         if step is None:
             return
@@ -231,7 +234,7 @@ class Writer:
         self._totals.add(upload, client=fold.client, weight=fold.weight)
 
     def _drop_spool(self) -> None:
-        if self._totals and self._totals.layout.keeps_updates:  # the memory of sums is used again
+        if self._totals and self._totals.layout.keeps_updates:  # sums stay, since the next round reuses their memory
             self._drop()
 
     def _drop(self) -> None:
@@ -240,7 +243,7 @@ class Writer:
             self._totals = None
 
     def _next_checkpoint(self, attempt: Attempt) -> tuple[NextCheckpoint, dict[str, object]]:
-        """Return the checkpoint, and the fields of the record that tell doubts about it."""
+        """Return the checkpoint, and the fields of the record from which the operator derives warnings."""
         assert self._step is not None
         assert self._totals is not None
         spec = attempt.spec
@@ -249,17 +252,23 @@ class Writer:
         seeds = attempt.parties.seeds if attempt.parties else None
         self._totals.finalise(seeds, weight=sum(weights.values()), clients_per_round=spec.clients_per_round)
         discrepancies = self._provenance.discrepancies(self._store.log, attempt.folded.values())
-        if traits.needs_all_sites and not traits.trains:
+        needs_unchanged_rows = traits.needs_all_sites and not traits.trains  # as a regression does
+        if needs_unchanged_rows:
             changed = discrepancies.get(Discrepancy.DATA_CHANGED, ())
             sites = [participant.name for participant in spec.participants if participant.client in changed]
             self._check_rows(sum(update.examples for update in attempt.folded.values()), sites)
         totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
         checkpoint = self._step.finish(totals)
-        is_only_masked = seeds is not None and not (spec.privacy and spec.privacy.differential)
+        has_noise = bool(spec.privacy and spec.privacy.differential)
+        is_only_masked = seeds is not None and not has_noise
         negative = negative_variances(self._store.possible_variances, self._step.state, totals, checkpoint.model)
-        first = self._store.log.record(0) if attempt.round == 1 and traits.fits_regression else None
+        confounding = None
+        if attempt.round == 1 and traits.fits_regression:
+            initial_record = self._store.log.record(0)
+            if initial_record and initial_record.survey:
+                confounding = confounded(initial_record.survey, self._step.state, totals.values)
         return checkpoint, {
-            "confounded": confounded(first.survey, self._step.state, totals.values) if first and first.survey else None,
+            "confounded": confounding,
             "is_zero_total": is_only_masked and is_zero_total(totals),
             "negative_variances": negative or None,
             "discrepancies": discrepancies or None,
@@ -267,8 +276,11 @@ class Writer:
         }
 
     def _check_rows(self, rows: int, changed: list[str]) -> None:
-        first = self._store.log.record(0)
-        surveyed = sum(site.summary.rows for site in first.survey.sites) if first and first.survey else rows
+        """Refuse another number of rows than the survey found before round 1; ``changed`` names the suspected sites."""
+        initial_record = self._store.log.record(0)
+        if not initial_record or not initial_record.survey:
+            return
+        surveyed = sum(site.summary.rows for site in initial_record.survey.sites)
         if surveyed != rows:
             change = f"the sites have {rows} rows, but had {surveyed} in the survey"
             where = f" at {shortened(changed, 5)}" if changed else ""
@@ -276,8 +288,9 @@ class Writer:
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()
+        # Raises if the clients' hashes of their classes or base model differ.
         meanings = agreed(self._store.manifest.pending, attempt.folded.values())
-        checkpoint, doubts = self._next_checkpoint(attempt) if attempt.round else (None, {})
+        checkpoint, warning_fields = self._next_checkpoint(attempt) if attempt.round else (None, {})
 
         def record(info: CheckpointInfo) -> RoundRecord:
             return make_record(
@@ -292,14 +305,14 @@ class Writer:
                 results=checkpoint.results if checkpoint else (),
                 description=description_of(self._initial.header.metadata) if self._initial else None,
                 spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
-            ).model_copy(update=doubts | {"meanings": meanings})
+            ).model_copy(update=warning_fields | {"meanings": meanings})
 
         if checkpoint is None:
             assert self._initial is not None
             data = initial_data(self._initial)
             extra = inheritable(self._initial.header.metadata)
             return self._store.commit(attempt.round, self._initial.header.schema, data, record, term=term, extra=extra)
-        (data, state) = files_of(checkpoint)
+        data, state = files_of(checkpoint)
         tensors = checkpoint.model.schema
         base = attempt.spec.base
         return self._store.commit(

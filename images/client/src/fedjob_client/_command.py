@@ -2,6 +2,10 @@
 
 The commands of a federation are added from `_federation`. NumPy reads its number of threads when it is imported, so
 each command first prepares the environment, and only then imports its work.
+
+A *member* is a client that a site runs under its own policy. In a federation, the site's *agent* starts one for each
+job, with a *mandate*: the analysis and the keys that the site has approved. A *ledger* records the privacy budget that
+jobs have spent on a data set. A *host* is a process with several clients.
 """
 
 import logging
@@ -99,7 +103,8 @@ class SiteOptions:
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
         site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
         check_record_rules(site)
-        if not site.strict and site.data.keys() - site.require.record_privacy.keys():
+        data_without_noise = site.data.keys() - site.require.record_privacy.keys()
+        if not site.strict and data_without_noise:
             where = self.file or "a policy (--site)"
             _log.warning("two jobs on nearly the same rows can show a patient; add `strict: true` to %s", where)
         return with_algorithms(site, self.algorithm)
@@ -160,7 +165,7 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
         _die(error, EXIT_USAGE)
     prepare_environment(os.environ)
     mandate = mandate_of(settings.site)
-    with _only_member(mandate.folder) if mandate else nullcontext():
+    with _member_lock(mandate.folder) if mandate else nullcontext():
         _run(settings)
 
 
@@ -182,7 +187,7 @@ def check(
     has_problem = False
     try:
         site = _policy(policy, ledgers)
-        if need_of_agent(site):
+        if need_of_agent(site):  # the policy has rules that only an agent can apply
             site = policy_to_check(site, ledgers.folder())
         if site.require.secure_aggregation:
             check_own_key(site, ledgers.folder())
@@ -281,14 +286,15 @@ def _policy(options: SiteOptions, where: LedgerOptions) -> SitePolicy:
     from fedjob_client._federation.folder import AgentFolder  # noqa: PLC0415 - not needed to start
 
     state = where.state_dir or state_folder(os.environ, where.port)
-    if options == SiteOptions() and state:
+    has_no_options = options == SiteOptions()
+    if has_no_options and state:
         folder = AgentFolder(state)
         if os.path.isfile(folder.enrolment_file):  # noqa: PTH113 - never raises
             return folder.policy()
     return options.read()
 
 
-def _only_member(job_folder: Path) -> AbstractContextManager[object]:
+def _member_lock(job_folder: Path) -> AbstractContextManager[object]:
     """Lock a job of a federation. The member of a killed agent may not have ended yet."""
     lock = FileLock(job_folder / "member.lock")
     try:
@@ -303,7 +309,9 @@ def _run(settings: Settings) -> NoReturn:
     recorder = MetricsRecorder()
     is_open = settings.token is None and settings.registration_token is None
     risk = f"anyone may use it without {REGISTRATION_TOKEN_VARIABLE}" if is_open else None
-    listening = None if mandate_of(settings.site) else open_ports("fedjob-client", settings, recorder.registry, risk)
+    listening = None
+    if not mandate_of(settings.site):  # a member that an agent has started opens no port
+        listening = open_ports("fedjob-client", settings, recorder.registry, risk)
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
     from fedjob_client._program.examples import prepare_server  # noqa: PLC0415
@@ -317,22 +325,22 @@ def _run(settings: Settings) -> NoReturn:
         check_own_key(settings.site, settings.state_dir)
         loaded = None
         if settings.config is None:
-            simple_backend(settings.device)
+            simple_backend(settings.device)  # raises if a GPU is required and there is none
         else:
             set_identity(os.environ, settings.config)
             config = with_code(settings.config, os.environ)
             _silence_statistics(config)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)
-            check_privacy = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
+            check_job = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
             if not isinstance(loaded, LoadedHost):
-                check_privacy(loaded)
+                check_job(loaded)
                 prepare_server(loaded)
             elif config.training or (config.privacy and config.privacy.differential):
-                loaded.clients.call(config.index, check_privacy)
+                loaded.clients.call(config.index, check_job)  # the host's first client stands for all
     except ClientError as error:
         if raised := raised_by_user(error):
             _log.info("traceback of the error:", exc_info=raised)
-        _die(_told(with_dockerfile(error, settings.config), settings.config), EXIT_FATAL)
+        _die(_for_status(with_dockerfile(error, settings.config), settings.config), EXIT_FATAL)
     has_served = False
     try:
         has_served = serve(settings, loaded, listening, recorder)
@@ -348,10 +356,11 @@ def _silence_statistics(config: ClientConfig) -> None:
             logging.getLogger(name).setLevel(logging.ERROR)
 
 
-def _told(error: ClientError, config: ClientConfig | None) -> ClientError:
+def _for_status(error: ClientError, config: ClientConfig | None) -> ClientError:
     """Return an error for the job's status. That of a private job must not quote the data."""
     raised = raised_by_user(error)
-    may_quote = isinstance(error, DataError) or (raised is not None and not isinstance(raised, ImportError))
+    has_user_code_failed = raised is not None and not isinstance(raised, ImportError)
+    may_quote = isinstance(error, DataError) or has_user_code_failed
     if config is None or config.privacy is None or not may_quote:
         return error
     _log.error("%s", explained(error))

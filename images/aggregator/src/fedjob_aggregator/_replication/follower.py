@@ -3,6 +3,10 @@
 The request for the leader's state is also the acknowledgement and the heartbeat. Errors are retried with the next
 answer. After a crash at any moment the folder is as it was before the current step, or as it is after it; an unfinished
 copy is started again.
+
+A *term* is a number that rises with each election. A checkpoint's *stamp* is the last term whose leader has vouched
+for it. A round's record is *pending* in the folder's manifest until its evaluation *closes* it, and then goes to the
+round log. `Holdings` says what the leader has, and `Progress` what this standby has.
 """
 
 import asyncio
@@ -87,8 +91,8 @@ class _VerifiedConnection(http.client.HTTPConnection):
     def connect(self) -> None:
         require_https(self._url)
         super().connect()
-        name = split_name(self._url)[1] or self.host
-        self.sock = trusting(self._authority).wrap_socket(self.sock, server_hostname=name)
+        _, pod_name = split_name(self._url)
+        self.sock = trusting(self._authority).wrap_socket(self.sock, server_hostname=pod_name or self.host)
 
 
 class Peer:
@@ -222,7 +226,8 @@ class ReplicaStore(CheckpointStore):
             previous = before if before is not None and before.digest == info.parent else None
             self._replace(committed=info, previous=previous, pending=record, stamp=newest.term)
             _log.info("copied round %d", info.round)
-        if holdings.closed >= record.round:
+        is_record_closed = holdings.closed >= record.round
+        if is_record_closed:
             self.keep(record)
         self.stamp(newest.term)
         if holdings.best not in (None, self.manifest.best):  # the leader may have lost its own
@@ -236,36 +241,40 @@ class ReplicaStore(CheckpointStore):
         Args:
             peer: The leader.
             record: Record of its newest round.
-            closed: Its last complete record.
+            closed: The last round whose record is complete at the leader.
         """
-        stored_checkpoints = [info for info in (self.manifest.committed, self.manifest.previous) if info is not None]
-        theirs = {record.round: record}
-        if stored_checkpoints and stored_checkpoints[0].digest == record.digest:
-            del stored_checkpoints[1:]  # only the record may differ
-        elif stored_checkpoints:
-            theirs |= {item.round: item for item in peer.records(stored_checkpoints[-1].round).rounds}
-        shared = (
-            info for info in stored_checkpoints if info.round in theirs and theirs[info.round].digest == info.digest
-        )
-        kept = next(shared, None)
-        last = -1 if kept is None else kept.round
-        ends = min(self.log.last_round, last, closed)
-        while stored_checkpoints and ends >= stored_checkpoints[-1].round and self.log.record(ends) != theirs.get(ends):
-            ends -= 1
-        if ends < last - 1:
+        newest_first = [info for info in (self.manifest.committed, self.manifest.previous) if info is not None]
+        leader_records = {record.round: record}
+        if newest_first and newest_first[0].digest == record.digest:
+            del newest_first[1:]  # equal digests imply equal parents, so only the newest record may differ
+        elif newest_first:
+            leader_records |= {item.round: item for item in peer.records(since=newest_first[-1].round).rounds}
+
+        def leader_has(info: CheckpointInfo) -> bool:
+            return info.round in leader_records and leader_records[info.round].digest == info.digest
+
+        kept = next(filter(leader_has, newest_first), None)
+        kept_round = -1 if kept is None else kept.round
+        log_ends = min(self.log.last_round, kept_round, closed)
+        if newest_first:
+            oldest_round = newest_first[-1].round
+            while log_ends >= oldest_round and self.log.record(log_ends) != leader_records.get(log_ends):
+                log_ends -= 1
+        if log_ends < kept_round - 1:  # more than the pending record would be missing, so copy everything anew
             kept = None
-            last = -1
-            ends = -1
-        if kept != self.manifest.committed:
-            _log.warning("dropping the checkpoints after round %d: the leader has others", last)
-        if (kept, ends) != (self.manifest.committed, self.log.last_round):
+            kept_round = -1
+            log_ends = -1
+        keeps_newest = kept == self.manifest.committed
+        if not keeps_newest:
+            _log.warning("dropping the checkpoints after round %d: the leader has others", kept_round)
+        if not keeps_newest or log_ends != self.log.last_round:
             best = self.manifest.best
             self._replace(
-                log_ends=ends,
+                log_ends=log_ends,
                 committed=kept,
-                previous=self.manifest.previous if kept == self.manifest.committed else None,
-                pending=theirs.get(last),
-                best=best if best and best.round <= last else None,
+                previous=self.manifest.previous if keeps_newest else None,
+                pending=leader_records.get(kept_round),
+                best=best if best and best.round <= kept_round else None,
             )
 
     def _copy_files(self, peer: Peer, info: CheckpointInfo) -> None:
@@ -282,7 +291,8 @@ class ReplicaStore(CheckpointStore):
         while self.log.last_round < last:
             first = self.log.last_round + 1
             records = [record for record in peer.records(first).rounds if record.round <= last]
-            if [record.round for record in records] != list(range(first, first + len(records))) or not records:
+            are_consecutive = [record.round for record in records] == list(range(first, first + len(records)))
+            if not records or not are_consecutive:
                 raise PeerError(f"the leader's round log has a gap at round {first}")
             for record in records:
                 self.log.append(record)
@@ -389,7 +399,7 @@ class Follower:
             await self._registrations.adopt(holdings.members)
             done, _ = await asyncio.wait([self._writer.perform(partial(self._store.copy, peer, holdings))])
             copied()  # also after an error
-            done.pop().result()  # a variable would keep the error, and its buffers, alive
+            done.pop().result()  # raises the copy's error; a future left in a variable would keep its buffers alive
 
         while True:
             await catch_up()

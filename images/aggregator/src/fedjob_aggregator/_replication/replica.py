@@ -4,6 +4,9 @@ Only the operator appoints leaders. A term has at most one leader, which stops l
 round that the leader committed counts, and is visible to others than standbys, once enough aggregators hold it under a
 stamp of the leader's own term. So if two hold different checkpoints of one round, only the one with the higher stamp
 may have been acknowledged.
+
+A *term* is a number that rises with each election, and a checkpoint's *stamp* is the last term whose leader has vouched
+for it. A *boot id* names one run of an aggregator. A round's record is *closed* once its evaluation is added.
 """
 
 import time
@@ -112,11 +115,13 @@ class Replica:
             raise Refusal(
                 ErrorCode.ROUND_CONFLICT, f"{known.leader} leads in term {known.term}, not {leadership.leader}"
             )
-        return known.leader_url != leadership.leader_url  # otherwise repeated, perhaps when more was committed
+        # Only a new address is news. Any other copy is a repetition, even if it names a later committed round.
+        return known.leader_url != leadership.leader_url
 
     def appoint(self, leadership: Leadership) -> None:
         """Apply a new message of the operator."""
-        if not (self.is_leader and leadership.leader == self.name):
+        stays_leader = self.is_leader and leadership.leader == self.name
+        if not stays_leader:
             self._heard = {}
             self._since = self._clock()
         self.leadership = leadership
@@ -147,9 +152,9 @@ class Replica:
             return []
         views = []
         for name in self.leadership.replicas:
-            progress, at = self._heard.get(name, (None, self._since))
+            progress, heard_at = self._heard.get(name, (None, self._since))
             newest = None if progress is None else progress.newest
-            silent = round(max(self._clock() - at, 0.0), 1)
+            silent = round(max(self._clock() - heard_at, 0.0), 1)
             if name != self.name:
                 views.append(StandbyView(name=name, committed=newest.round if newest else -1, silent_seconds=silent))
         return views
@@ -169,7 +174,9 @@ class Replica:
         if newest is None:
             return 0
         reports = [progress for progress, _ in self._heard.values() if progress.newest == newest]
-        return 1 + sum(not closed or progress.closed >= newest.round for progress in reports)
+        if closed:
+            reports = [progress for progress in reports if progress.closed >= newest.round]
+        return 1 + len(reports)  # the leader and these standbys
 
     def begin_waiting(self) -> None:
         """Begin to measure the time that standbys take."""
@@ -179,6 +186,7 @@ class Replica:
         """Return whether enough aggregators hold the newest checkpoint; with ``closed``, its complete record, too."""
         newest = self.store.newest
         needed = self._needed
+        # With standbys to wait for, a checkpoint of an earlier leader must first get the stamp of this term.
         is_stamped = newest is not None and (newest.term == state.term or needed == 1)
         return self.leads(state) and is_stamped and self._holders(closed=closed) >= needed
 
@@ -229,7 +237,7 @@ class Replica:
     def overview(self, answer: AggregatorState, state: State, view: Callable[[int], RoundView]) -> AggregatorState:
         """Complete the answer of ``GET /v1/state``; ``view`` returns the view of a round."""
         leadership = self.leadership
-        following = state.committed + 1
+        next_round = state.committed + 1
         replica = ReplicaView(
             name=self.name,
             role=ReplicaRole.LEADER if self.leads(state) else ReplicaRole.STANDBY,
@@ -240,8 +248,8 @@ class Replica:
             standbys=self.standbys(),
         )
         update: dict[str, object] = {"replica": replica}
-        if self.hides(following, state):
-            update |= {"committed": self.store.manifest.previous, "current": view(following)}
+        if self.hides(next_round, state):
+            update |= {"committed": self.store.manifest.previous, "current": view(next_round)}
         return answer.model_copy(update=update)
 
     # Contents of the folder
@@ -262,8 +270,9 @@ class Replica:
     def is_equal(self, progress: Progress) -> bool:
         """Return whether a standby holds the same as this leader."""
         best = self.store.manifest.best
-        held = (self.store.newest, self.store.log.last_round)
-        return (progress.newest, progress.closed) == held and (best is None or progress.best == best.digest)
+        has_same_rounds = progress.newest == self.store.newest and progress.closed == self.store.log.last_round
+        has_best = best is None or progress.best == best.digest
+        return has_same_rounds and has_best
 
     def check_base(self, base: ModelReference | None) -> None:
         """Require the last round that the job committed, and at most one more on top of it.
@@ -274,8 +283,11 @@ class Replica:
         newest = self.store.newest
         committed = (-1, None) if base is None else (base.round, base.digest)
         held = (-1, None) if newest is None else (newest.round, newest.digest)
-        if held != committed and (newest is None or (newest.round - 1, newest.parent) != committed):
-            texts = [
-                "nothing" if digest is None else f"round {number} with {digest}" for number, digest in (held, committed)
-            ]
-            raise Refusal(ErrorCode.WRONG_BASE, f"{self.name} holds {texts[0]}, but {texts[1]} is committed")
+        is_one_ahead = newest is not None and (newest.round - 1, newest.parent) == committed
+        if held != committed and not is_one_ahead:
+            detail = f"{self.name} holds {_model_in_words(*held)}, but {_model_in_words(*committed)} is committed"
+            raise Refusal(ErrorCode.WRONG_BASE, detail)
+
+
+def _model_in_words(round_number: int, digest: str | None) -> str:
+    return "nothing" if digest is None else f"round {round_number} with {digest}"

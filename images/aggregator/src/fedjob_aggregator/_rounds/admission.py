@@ -4,6 +4,9 @@ The service calls the ``admit`` functions before it reads a body, so that a usel
 machine repeats the checks when the upload has arrived. A request names its *attempt*, the operator's *term*, which
 rises when another operator takes over, and the aggregator's *boot id*, which changes with each start. A *party* is a
 process that answers for one or several clients. All functions are pure, and raise `Refusal`.
+
+A *partial sum* has the added updates of one party's clients. In a *secure sum*, the parties of a fixed list, the
+*roster*, upload masked inputs instead. *Queries* are an algorithm's questions to all parties before these uploads.
 """
 
 from dataclasses import dataclass
@@ -88,7 +91,7 @@ def admit_sum(state: State, round_number: int, reference: TaskReference) -> Atte
     """
     check_job(state, reference.job_uid)
     check_uncommitted(state, round_number)
-    current = check_reference(state, round_number, None, reference)
+    current = check_reference(state, round_number, client=None, reference=reference)
     check_plain(current)
     if current.sum_rule is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {round_number} takes no partial sums; upload single updates")
@@ -105,7 +108,7 @@ def admit_masked(state: State, round_number: int, party: int, reference: TaskRef
     """
     check_job(state, reference.job_uid)
     check_uncommitted(state, round_number)
-    current = check_reference(state, round_number, None, reference)
+    current = check_reference(state, round_number, client=None, reference=reference)
     if current.parties is not None and current.parties.offered.get(party) == digest:
         return None
     masking_parties(current, party)
@@ -127,7 +130,7 @@ def masking_parties(current: Attempt, party: int) -> Parties:
 def open_queries(state: State, sender: Sender) -> tuple[Attempt, Queries]:
     """Return the attempt that a request about queries belongs to. Raises as `admit` does."""
     check_job(state, sender.reference.job_uid)
-    current = check_reference(state, sender.round, None, sender.reference)
+    current = check_reference(state, sender.round, client=None, reference=sender.reference)
     if current.queries is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {sender.round} has no queries")
     if not current.accepts:
@@ -147,11 +150,14 @@ def check_respondent(state: State, sender: Sender) -> tuple[Attempt, Queries]:
 def admit_answer(state: State, sender: Sender, number: int) -> int | None:
     """Return the length that an answer must have; ``None`` if the party has answered that query."""
     current, queries = check_respondent(state, sender)
-    if number < queries.number or (number == queries.number and sender.party in queries.answered):
+    is_earlier_query = number < queries.number
+    is_repeated = number == queries.number and sender.party in queries.answered
+    if is_earlier_query or is_repeated:
         return None
     if number > queries.number or queries.have_ended:
         raise Refusal(ErrorCode.ROUND_CONFLICT, f"query {number} of round {sender.round} has not been asked")
-    return queries.answer_bytes(is_masked=current.parties is not None)
+    is_secure_sum = current.parties is not None
+    return queries.answer_bytes(is_masked=is_secure_sum)
 
 
 def check_queried(current: Attempt) -> None:

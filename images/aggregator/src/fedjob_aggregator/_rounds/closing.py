@@ -4,6 +4,9 @@ The state machine calls `close_if_due` whenever an update is *folded* into the s
 passes. An attempt closes with ``clientsPerRound`` updates, when no participant is outstanding, or at its deadline. With
 ``minReports`` updates it is committed, and otherwise abandoned. A secure sum closes on the statements that its parties
 are ready: these become its *roster*, and the masked uploads follow.
+
+A *party* is a process that answers for its clients. *Queries* are an algorithm's questions to all parties before the
+uploads. While they go on, the loss of any client ends the attempt.
 """
 
 from dataclasses import replace
@@ -43,10 +46,11 @@ def _close(state: State, current: Attempt) -> Step:
     """Commit an attempt that takes no more reports, or fix its roster; abandon it if it has too few."""
     if len(current.folded) < current.spec.min_reports:
         return abandon(state, current)
-    if current.round > 0 and not any(weight(current.spec, update.examples) for update in current.folded.values()):
+    has_weight = any(weight(current.spec, update.examples) for update in current.folded.values())
+    if current.round > 0 and not has_weight:  # round 0 uploads the initial model, and takes no mean
         message = f"{ErrorCode.BAD_EXAMPLES}: all updates together have 0 examples, so they have no mean"
         return abandon(state, with_failed(current, current.folded, Reason.UPDATE_REFUSED, message))
-    if current.parties is not None:
+    if current.parties is not None:  # a secure sum
         return _fix_roster(state, current, current.parties)
     current = replace(current, state=advance(current.state, RoundEvent.CLOSE))
     commands: tuple[Command, ...] = (StopUploads(detail="the round is closed"), WriteCheckpoint(attempt=current))
@@ -55,8 +59,10 @@ def _close(state: State, current: Attempt) -> Step:
 
 def _fix_roster(state: State, current: Attempt, parties: Parties) -> Step:
     """Start the uploads of a secure sum, if enough parties are ready to hide each other."""
-    if parties.covering < parties.least:
-        problem = f"{parties.covering} parties with examples are ready, but minParties is {parties.least}"
+    num_with_examples = parties.covering
+    min_parties = parties.least
+    if num_with_examples < min_parties:
+        problem = f"{num_with_examples} parties with examples are ready, but minParties is {min_parties}"
         message = f"{problem}; a host counts once: select more clients, or lower clientsPerPod"
         return abandon(state, with_failed(current, current.folded, Reason.QUORUM_LOST, message))
     return next_phase(state, replace(current, state=advance(current.state, RoundEvent.FIX_ROSTER)))
@@ -66,11 +72,11 @@ def _end_queries_if_due(state: State, current: Attempt, queries: Queries) -> Ste
     """Abandon an attempt whose queries have lost a client, or have run out of time. Every query needs every client."""
     if current.closing is CloseReason.DEADLINE:
         within = f"within the round's {current.spec.deadline_seconds:g} s"
-        blameless = queries.waiting_clients
+        blameless = queries.waiting_clients  # they have answered, and wait for the others
         if queries.is_computing:
             message = f"the aggregator has not computed query {queries.number + 1} {within}"
             blameless = set()
-        elif queries.number:
+        elif queries.number > 0:
             message = f"no answer to query {queries.number} {within}"
         else:
             message = f"not ready {within}"

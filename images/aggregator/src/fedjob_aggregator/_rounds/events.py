@@ -11,6 +11,10 @@ to the sums. A plain round goes like this:
     Committed
     Evaluate         KeepRecord
     RecordClosed
+
+An *attempt* is one try at a round, and the operator's *term* rises when another operator takes over. A *party* is a
+process that answers for its clients: with the *partial sum* of their updates, with a masked input to a *secure sum*, or
+to a *query* of the algorithm. ``now`` is in seconds of the monotonic clock, and ``at`` is wall-clock time.
 """
 
 from dataclasses import dataclass
@@ -52,6 +56,7 @@ class Open:
     now: float
     at: datetime
     sum_rule: SumRule | None = None
+    """How clients must round and weight their updates, if the attempt takes partial sums or is a secure sum."""
     has_queries: bool = False
 
 

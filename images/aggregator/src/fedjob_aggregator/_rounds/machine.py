@@ -9,6 +9,9 @@ Exactly once: a round is opened only on top of the last committed one, an update
 or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused. A
 secure sum takes `OfferMasked` instead, once from each of its parties, and commits only with all of them. If the
 algorithm has queries, none of these counts before every participant has answered each query once.
+
+A *party* is a process that answers for its clients, and the *roster* is the fixed list of a secure sum's parties. A
+client is *settled* once it has reported or failed. A round's record is *closed* when it enters the round log.
 """
 
 from collections.abc import Iterable
@@ -224,7 +227,7 @@ def _open(state: State, event: Open) -> Step:
     elif state.last is not None and state.last.state is RoundState.COMMITTED:
         # The request is handled again once the record of the last round is closed.
         return Step(state=state, commands=(_give_up_evaluation(state.last),))
-    secure = secure_aggregation(event.spec.privacy) if event.round else None
+    secure = secure_aggregation(event.spec.privacy) if event.round > 0 else None  # the initial model has no masks
     attempt = Attempt(
         round=event.round,
         spec=event.spec,
@@ -302,6 +305,7 @@ def _evaluate(state: State, event: Evaluate) -> Step:
 
 
 def _give_up_evaluation(last: LastRound) -> KeepRecord:
+    """Return the command that closes the last round's record without waiting for its metrics."""
     record = last.record
     if record.expects_evaluation:
         record = record.model_copy(update={"evaluation_problem": "no evaluation arrived before the next round opened"})
@@ -351,9 +355,11 @@ def _report_failure(state: State, event: ReportFailure) -> Step:
     check_job(state, report.job_uid)
     check_uncommitted(state, event.round)
     current = check_reference(state, event.round, event.client, report)
-    if current.state in WITH_ROSTER and event.client in current.folded:
+    is_in_roster = current.state in WITH_ROSTER and event.client in current.folded
+    if is_in_roster:
         return drop_out(state, with_failed(current, [event.client], report.reason, report.message))
-    if not current.accepts or reported_update(current, event.client) is not None or event.client in current.failed:
+    is_settled = reported_update(current, event.client) is not None or event.client in current.failed
+    if is_settled or not current.accepts:
         return Step(state=state)
     return close_if_due(state, with_failed(current, [event.client], report.reason, report.message))
 
@@ -426,7 +432,7 @@ def _commit_failed(state: State, current: Attempt, event: CommitFailed) -> Step:
 def _committed(state: State, event: Committed) -> Step:
     record = event.record
     current = state.current
-    assert record.round == state.committed + 1  # compare-and-set
+    assert record.round == state.committed + 1  # no round is skipped, or committed twice
     assert current is None or current.round == record.round  # None: a round of an earlier leader, which was copied here
     committed = RoundState.COMMITTED if current is None else advance(current.state, RoundEvent.COMMITTED)
     last = LastRound(record=record, state=committed)

@@ -23,6 +23,7 @@ class Parties:
     least: int
     """The fewest parties with examples that the roster needs."""
     ready: Mapping[int, Ready] = field(default_factory=dict)
+    """The signed statements, each with the number of examples by client."""
     offered: Mapping[int, str] = field(default_factory=dict)
     """Digests of the masked inputs that are added, or being added."""
     added: frozenset[int] = frozenset()

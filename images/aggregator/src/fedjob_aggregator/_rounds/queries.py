@@ -17,7 +17,9 @@ class Respondent:
 
     clients: frozenset[int]
     session: str
+    """The identifier of its process, which changes when it restarts."""
     ready: Ready | None = None
+    """Its signed statement with its key for masks, if the round is a secure sum."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,5 +58,5 @@ class Queries:
         """Return the length of an answer to the current query."""
         num_values = self.values or 0
         if is_masked:
-            num_values += 1  # the zero that shows whether the masks have cancelled
+            num_values += 1  # each party appends a masked zero; these add up to 0 if the masks have cancelled
         return VALUE_BYTES * num_values

@@ -38,9 +38,11 @@ def join(state: State, event: Join) -> Step:
     current, queries = open_queries(state, sender)
     earlier = queries.parties.get(sender.party)
     if earlier is not None:
-        if earlier.session == sender.session:
+        is_same_process = earlier.session == sender.session
+        if is_same_process:
             return Step(state=state)
-        if queries.number or queries.is_computing:  # it has restarted, with another key and perhaps other rows
+        have_begun = queries.number > 0 or queries.is_computing
+        if have_begun:  # it has restarted, with another key and perhaps other rows
             queries = replace(queries, restarted=sender.party)
             return abandon(state, replace(current, queries=queries))
 
@@ -56,11 +58,11 @@ def join(state: State, event: Join) -> Step:
     parties = {**others, sender.party: joining}
     queries = replace(queries, parties=parties, answered=queries.answered | {sender.party})
     num_joined = sum(len(respondent.clients) for respondent in parties.values())
-    return _ask_if(state, current, queries, is_complete=num_joined == len(current.participants))
+    return _ask_if_complete(state, current, queries, is_complete=num_joined == len(current.participants))
 
 
 def _has_fitting_key(party: int, joining: Respondent, *, is_masked: bool) -> bool:
-    """Return whether a party brings a statement for exactly its clients under masks, and none otherwise."""
+    """Return whether a party brings a signed key for exactly its clients under masks, and none otherwise."""
     ready = joining.ready
     if ready is None:
         return not is_masked
@@ -73,19 +75,19 @@ def offer_answer(state: State, event: OfferAnswer) -> Step:
         return Step(state=state)
     current, queries = open_queries(state, event.sender)
     queries = replace(queries, answered=queries.answered | {event.sender.party})
-    following = _ask_if(state, current, queries, is_complete=len(queries.answered) == len(queries.parties))
+    following = _ask_if_complete(state, current, queries, is_complete=len(queries.answered) == len(queries.parties))
     add = AddAnswer(round=current.round, attempt=current.spec.attempt)
     return replace(following, commands=(add, *following.commands))
 
 
-def _ask_if(state: State, current: Attempt, queries: Queries, *, is_complete: bool) -> Step:
+def _ask_if_complete(state: State, current: Attempt, queries: Queries, *, is_complete: bool) -> Step:
     """Store the progress, and ask the algorithm for its next query if no party is missing."""
     queries = replace(queries, is_computing=is_complete)
     current = replace(current, queries=queries)
     if not is_complete:
         return continue_with(state, current)
     roster = None
-    if queries.number == 0 and queries.roster:
+    if queries.number == 0 and queries.roster:  # under masks, the first query carries the keys of all parties
         roster = queries.roster
     ask = NextQuery(round=current.round, attempt=current.spec.attempt, number=queries.number + 1, roster=roster)
     return continue_with(state, current, ask)

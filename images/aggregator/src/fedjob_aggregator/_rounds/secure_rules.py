@@ -52,22 +52,24 @@ def offer_ready(state: State, event: OfferReady) -> Step:
     check_job(state, report.job_uid)
     check_uncommitted(state, event.round)
     reference = TaskReference(job_uid=report.job_uid, term=report.term, attempt=ready.attempt, boot_id=report.boot_id)
-    current = check_reference(state, event.round, None, reference)
+    current = check_reference(state, event.round, client=None, reference=reference)
     parties = current.parties
     if parties is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not masked")
     check_queried(current)
-    if parties.ready.get(ready.party) == ready:
+    is_repeated = parties.ready.get(ready.party) == ready
+    if is_repeated:
         return Step(state=state)
-    for client in ready.examples:
+    clients = ready.examples.keys()
+    for client in clients:
         check_participant(current, client)
-    if ready.party in parties.ready or not current.settled.isdisjoint(ready.examples):
+    if ready.party in parties.ready or not current.settled.isdisjoint(clients):
         raise Refusal(ErrorCode.ALREADY_REPORTED, f"a client of party {ready.party} has reported or failed already")
     if not current.accepts or len(parties.ready) >= MAX_PARTIES:
         raise closed_refusal(current)
     reports = report.reports if isinstance(report, ReadyWithReports) else None
     contributions = announced(ready, current.participants, event.now - current.started, reports)
-    folded = {**current.folded, **contributions}
+    folded = {**current.folded, **contributions}  # counted as added already, so that the usual rules close the round
     parties = replace(parties, ready={**parties.ready, ready.party: ready})
     return close_if_due(state, replace(current, folded=folded, parties=parties))
 
@@ -76,7 +78,7 @@ def offer_masked(state: State, event: OfferMasked) -> Step:
     """Accept the masked input of a party in the roster, and have it added."""
     current = require_attempt(state, event.round, event.attempt)
     parties = masking_parties(current, event.party)
-    clients = parties.ready[event.party].examples
+    clients = parties.ready[event.party].examples.keys()
     upload = {"digest": event.digest, "bytes": event.bytes // len(clients)}
     folded = dict(current.folded)
     for client in clients:
@@ -94,11 +96,11 @@ def unmask(state: State, event: Unmask) -> Step:
     reference = TaskReference(
         job_uid=request.job_uid, term=request.term, attempt=request.attempt, boot_id=request.boot_id
     )
-    current = check_reference(state, event.round, None, reference)
+    current = check_reference(state, event.round, client=None, reference=reference)
     parties = current.parties
     if parties is None or current.state in (RoundState.OPEN, RoundState.MASKING):
         raise Refusal(ErrorCode.ROUND_CONFLICT, f"round {event.round} does not wait for seeds")
-    if current.state is not RoundState.UNMASKING:
+    if current.state is not RoundState.UNMASKING:  # the seeds have arrived before, or the attempt is abandoned
         return Step(state=state)
     if request.seeds.keys() != parties.ready.keys():
         raise Refusal(ErrorCode.BAD_REQUEST, "the seeds are not those of the roster's parties")

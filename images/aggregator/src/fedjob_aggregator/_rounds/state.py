@@ -58,11 +58,11 @@ class Attempt:
     """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
     storage: StorageProblem | None = None
     sum_rule: SumRule | None = None
-    """Set if the attempt takes partial sums, or is a secure sum."""
+    """How clients round and weight updates that they add up or mask; ``None`` if they upload each as it is."""
     parties: Parties | None = None
-    """Set if it is a secure sum. Then `folded` has the clients that are ready."""
+    """Set in a secure sum, whose parties upload masked inputs. Then `folded` has the clients that are ready."""
     queries: Queries | None = None
-    """Set if the algorithm has queries."""
+    """Set if the algorithm puts questions to all sites before they upload."""
 
     @property
     def deadline(self) -> float:
@@ -116,7 +116,10 @@ class State:
 
 
 def restored(state: State, record: RoundRecord | None, *, is_closed: bool, best: CheckpointInfo | None = None) -> State:
-    """Return the machine's state after a start, from the last record; an attempt that was open is lost."""
+    """Return the machine's state after a start, from the last record; an attempt that was open is lost.
+
+    ``is_closed`` says that the record is in the round log, and so waits for no evaluation.
+    """
     last = None
     if record is not None:
         last = LastRound(record=record, state=RoundState.EVALUATED if is_closed else RoundState.COMMITTED)

@@ -2,6 +2,9 @@
 
 A *view* answers the operator's question about a round, and is not stored. A *record* is written once for each committed
 round, into the round log. The record of a private job leaves out the details of single clients.
+
+An attempt's *folded* updates are those in its sums. A *judgement* says that an update was rejected or adjusted. The
+*roster* lists the parties of a secure sum, and the *seal* is its digest. *Spending* is the used privacy budget.
 """
 
 from collections.abc import Iterable
@@ -108,13 +111,13 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     """Return the record of a committed attempt; ``judgements`` are the strategy's, ``spending`` that of its noise."""
     spec = attempt.spec
     assert attempt.closing is not None
-    contributors = [_without_signature(attempt.folded[client]) for client in sorted(attempt.folded)]
-    if spec.privacy is not None and attempt.round:
+    contributors = [_without_hashes(attempt.folded[client]) for client in sorted(attempt.folded)]
+    if spec.privacy is not None and attempt.round > 0:
         judgements = ()
         is_masked = attempt.parties is not None
         contributors = [_without_details(disclosed(item, spec.privacy), is_masked=is_masked) for item in contributors]
     all_judgements = sorted([*judgements, *_limited(contributors, spec)], key=attrgetter("client"))
-    has_gone_back = spec.base is not None and spec.base.digest != info.parent  # to the best model
+    starts_from_best = spec.base is not None and spec.base.digest != info.parent  # and not from the previous round
     survey = None
     provenance = None
     if spec.survey is not None:
@@ -126,7 +129,7 @@ def make_record(  # noqa: PLR0913 - the parts of a record
         resample=spec.resample,
         term=spec.term,
         parent=info.parent,
-        base=spec.base if has_gone_back else None,
+        base=spec.base if starts_from_best else None,
         digest=info.digest,
         model_bytes=info.bytes,
         participants=sorted(attempt.participants),
@@ -153,7 +156,7 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     )
 
 
-def _without_signature(item: Contribution) -> Contribution:
+def _without_hashes(item: Contribution) -> Contribution:
     """Remove the hashes of a client's classes and base model, which serve only to compare the clients."""
     if item.meaning is None:
         return item
@@ -161,7 +164,10 @@ def _without_signature(item: Contribution) -> Contribution:
 
 
 def _without_details(item: Contribution, *, is_masked: bool) -> Contribution:
-    """Remove what the aggregator has added to a private report. The digest of a masked input tells nothing."""
+    """Remove the labels and the digest from a client's entry in the record of a private job.
+
+    A digest would let a reader test guesses about the update. That of a masked input does not, so it stays.
+    """
     digest = item.digest if is_masked else NO_DIGEST
     return item.model_copy(update={"digest": digest, "labels": None})
 

@@ -2,6 +2,9 @@
 
 The *leader* runs the job's rounds, and each *standby* copies its checkpoints. `Service` adds the change between these
 roles to the service of rounds, and is the object that the routes call.
+
+A *term* is a number that rises with each election. A round is *acknowledged* once enough aggregators hold it with the
+*stamp* of the leader's term.
 """
 
 import asyncio
@@ -31,7 +34,9 @@ class Service(RoundService):
         if self._replica is None or self._replica.leads(self.state):
             return ""
         leadership = self._replica.leadership
-        return None if leadership is None or self._replica.is_leader else leadership.leader_url
+        if leadership is None or self._replica.is_leader:  # no election yet, or it has led in an outdated term
+            return None
+        return leadership.leader_url
 
     @property
     def replica(self) -> Replica:
@@ -54,8 +59,8 @@ class Service(RoundService):
                 committed; ``storage-full``; ``bad-request``: there is only one aggregator.
         """
         replica = self.replica
-        async with self._operator:
-            step(self.state, Claim(job_uid=leadership.job_uid, term=leadership.term))
+        async with self._operator_lock:
+            step(self.state, Claim(job_uid=leadership.job_uid, term=leadership.term))  # only to refuse an invalid claim
             if replica.is_new(leadership):
                 await replica.follower.leave()
                 await self._claim(leadership.job_uid, leadership.term)
@@ -74,14 +79,15 @@ class Service(RoundService):
         if not replica.has_led:
             replica.check_base(base)
         await self._await_steps([self._writer.perform(lambda: store.stamp(leadership.term))])
-        if replica.has_led:
+        if replica.has_led:  # appointed again, so its open round goes on
             return
         replica.has_led = True
         replica.begin_waiting()
         record = store.record
         newest = store.newest
         is_ahead = newest is not None and (base is None or newest.round > base.round)
-        self._resume(store.log.record(newest.round - 1) if is_ahead and newest is not None else record)
+        last_counted = store.log.record(newest.round - 1) if is_ahead and newest is not None else record
+        self._resume(last_counted)
         if store.tensors is not None:
             self._receiver.expect(store.tensors)
         if is_ahead and record is not None:
@@ -95,6 +101,7 @@ class Service(RoundService):
             self._apply(RecordClosed(record=record))
 
     async def _follow(self, replica: Replica, leadership: Leadership) -> None:
+        """Become a standby. A former leader first gives up its open round."""
         if replica.has_led:
             self._receiver.stop_all(Refusal(ErrorCode.NOT_LEADER, "another aggregator leads now"))
             self._cancel_timers()
@@ -102,7 +109,7 @@ class Service(RoundService):
             self._writer.end_round()
             replica.has_led = False
             self._resume(replica.store.record)
-        replica.follower.follow(leadership, lambda: self._resume(self.store.record))
+        replica.follower.follow(leadership, copied=lambda: self._resume(self.store.record))
 
     async def report_standby(self, name: str, progress: Progress, wait_seconds: float) -> Holdings:
         """Store the report of a standby and return what this leader holds, once that differs.

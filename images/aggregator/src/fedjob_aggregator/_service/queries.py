@@ -76,9 +76,10 @@ class QueryDesk:
         self._writer = writer
         self._receiver = receiver
         self._metrics = metrics
-        self._query = EncodedQuery(b"", "")
+        self._query = EncodedQuery(data=b"", digest="")
         self._total: QueryTotal | None = None
         self._offered: Sink | None = None
+        """The bytes of the answer on which the machine is deciding. `add` takes them if the answer counts."""
         self._changed = asyncio.Event()
         self._is_stopping = False
 
@@ -90,7 +91,8 @@ class QueryDesk:
 
     async def answer(self, sender: Sender, number: int, headers: UploadHeaders, body: RequestBody) -> None:
         """Receive and add a party's answer, unless it has arrived before."""
-        if (length := admit_answer(self._state(), sender, number)) is None:
+        length = admit_answer(self._state(), sender, number)
+        if length is None:
             return
         incoming = Incoming()
         try:
@@ -103,7 +105,7 @@ class QueryDesk:
                 self._offered = None
 
     async def following(self, sender: Sender, number: int, seconds: float) -> EncodedQuery | None:
-        """Return the query after a party's message; ``None`` if there is none within some seconds."""
+        """Wait for the query after ``number``, which the party has answered; ``None`` if there is none in time."""
         is_pending = True
 
         def waits() -> bool:
@@ -150,20 +152,21 @@ class QueryDesk:
         self._writer.next_query(total).add_done_callback(partial(self._asked, command))
 
     def _asked(self, command: NextQuery, asked: "asyncio.Future[Query | None]") -> None:
+        """Publish the query that the algorithm has computed, or report its failure to the machine."""
         current = self._state().current
-        key = {"round": command.round, "attempt": command.attempt}
+        attempt_id = {"round": command.round, "attempt": command.attempt}
         if asked.cancelled():
             return
         if error := asked.exception():
             _log.error("round %d has no query %d", command.round, command.number, exc_info=error)
             if isinstance(error, AlgorithmError):
-                self._apply(QueriesFailed(**key, message=str(error)))
+                self._apply(QueriesFailed(**attempt_id, message=str(error)))
             else:
-                self._apply(SumsLost(**key, message=f"the queries are lost: {error!r}"))
+                self._apply(SumsLost(**attempt_id, message=f"the queries are lost: {error!r}"))
         elif current is not None and (current.round, current.spec.attempt) == (command.round, command.attempt):
             query = asked.result()
             data = encode_query(command.number, query, command.roster)
             self._query = EncodedQuery(data, xxh3_of(data))
             self._total = QueryTotal(query) if query else None
-            self._apply(QueryPosed(**key, values=count_of(query) if query else None))
+            self._apply(QueryPosed(**attempt_id, values=count_of(query) if query else None))
             self.wake()

@@ -1,6 +1,11 @@
 """The rounds of one job: owns the state of the round machine, performs its commands and tells it the time.
 
-Everything here runs on the event loop; `writer` and `uploads` use threads for slow work.
+Everything here runs on the event loop. The *writer*, which owns sums and files, and the *receiver* of uploads use
+threads for slow work.
+
+An *attempt* is one try at a round. A verified upload is *offered* to the machine, which may have it *folded*: added to
+the sums. A client is *settled* once it has reported or failed. A *party* masks the updates of its clients for a secure
+sum. An operator *claims* the aggregator with its *term*, a number that rises when another operator takes over.
 """
 
 import asyncio
@@ -127,12 +132,12 @@ class RoundService:
         metrics.committed_round.set(self.state.committed)
         metrics.watch_disk(store.folder)
         self._stopping = False
-        self._operator = asyncio.Lock()
+        self._operator_lock = asyncio.Lock()
         """Held by one request of the operator at a time."""
         self._offered: VerifiedUpload | VerifiedSum | MaskedUpload | None = None
         """The upload that was offered to the machine last, for the command that adds it."""
         self._step: RoundStep | None = None
-        """The step of the round that was offered to the machine last, for the command that starts it."""
+        """The algorithm's step in the round that was offered to the machine last, for the command that starts it."""
         self._deadline: asyncio.TimerHandle | None = None
         self._commit: asyncio.Task[None] | None = None
         if store.tensors is not None:
@@ -186,7 +191,10 @@ class RoundService:
         """Return at most ``limit`` complete records as JSON, from round ``since`` on, and whether there are more."""
         lines, more = self.store.log.page(since, limit)
         last = self.state.last
-        if more or last is None or last.record.round != since + len(lines) or not last.is_complete:
+        if more or last is None:
+            return lines, more
+        follows_the_page = last.record.round == since + len(lines)
+        if not follows_the_page or not last.is_complete:
             return lines, more
         # The last record is durable in the manifest, and about to be appended to the log.
         if len(lines) >= limit:
@@ -206,12 +214,14 @@ class RoundService:
         return answer if self._replica is None else self._replica.overview(answer, self.state, self.view)
 
     def _is_changing(self, round_number: int, settled: int | None, phase: str | None) -> bool:
+        """Return whether `wait` should go on waiting."""
         if self._is_unacknowledged(round_number):
             return True
         current = self.state.current
         if current is None or current.round != round_number or current.state not in {*_CHANGING, phase}:
             return False
-        return settled is None or len(current.folded) + len(current.failed) == settled
+        num_settled = len(current.folded) + len(current.failed)
+        return settled is None or num_settled == settled
 
     def _is_unacknowledged(self, round_number: int) -> bool:
         """Return whether a round, or its evaluation, is durable here but not yet on enough other aggregators."""
@@ -229,7 +239,7 @@ class RoundService:
         Raises:
             Refusal: By `machine.step`; ``storage-full``: term or record could not be made durable.
         """
-        async with self._operator:
+        async with self._operator_lock:
             await self._claim_as_leader(spec.job_uid, spec.term)
             if self._replica is not None and self._replica.hides(round_number, self.state):
                 return self.view(round_number)
@@ -248,7 +258,7 @@ class RoundService:
                 has_queries=bool(self._step and self._step.algorithm.traits.has_queries),
             )
             await self._await_steps(self._apply(event))
-            program_fields["round"] = round_number
+            program_fields["round"] = round_number  # for the following log lines
             last = self.state.last
             if last is not None and last.record.round == round_number - 1 and self.state.current is None:
                 await self._await_steps(self._apply(event))  # the first time only closed the record of the round before
@@ -260,7 +270,7 @@ class RoundService:
         Raises:
             Refusal: By `machine.step`; ``storage-full``: the record could not be made durable.
         """
-        async with self._operator:
+        async with self._operator_lock:
             await self._claim_as_leader(evaluation.job_uid, evaluation.term)
             await self._await_steps(self._apply(Evaluate(round=round_number, evaluation=evaluation)))
         self._metrics.model.values = evaluation.metrics
@@ -273,7 +283,7 @@ class RoundService:
         Raises:
             Refusal: By `machine.step`.
         """
-        async with self._operator:
+        async with self._operator_lock:
             await self._claim_as_leader(seeds.job_uid, seeds.term)
             self._apply(Unmask(round=round_number, seeds=seeds))
         return self.view(round_number)
@@ -288,7 +298,7 @@ class RoundService:
             Refusal: ``storage-full``: nothing was changed.
         """
         self.check_leads()
-        async with self._operator:
+        async with self._operator_lock:
             known = next((known for known in self.store.manifest.replaced if known.client == client), None)
             if known is not None and known.generation > generation:
                 return known
@@ -303,6 +313,7 @@ class RoundService:
         self.check_leads()
 
     async def _claim(self, job_uid: str, term: int) -> None:
+        """Store an operator's job and term durably, and then tell the machine."""
         claim = Claim(job_uid=job_uid, term=term)
         manifest = self.store.manifest
         step(self.state, claim)  # may refuse it, before anything is written
@@ -324,7 +335,7 @@ class RoundService:
         self._metrics.open_uploads.inc()
         try:
             admitted = admit(self.state, round_number, client, headers.reference, headers.digest)
-            if isinstance(admitted, Contribution):
+            if isinstance(admitted, Contribution):  # the same bytes have arrived before
                 return admitted
             update, upload = await self._receiver.receive(client, headers, admitted, body, incoming)
             await self._fold(Offer(round=round_number, attempt=admitted.spec.attempt, update=update), upload)
@@ -387,7 +398,8 @@ class RoundService:
         incoming = Incoming()
         self._metrics.open_uploads.inc()
         try:
-            if attempt := admit_masked(self.state, round_number, party, headers.reference, headers.digest):
+            attempt = admit_masked(self.state, round_number, party, headers.reference, headers.digest)
+            if attempt is not None:  # otherwise the same input has arrived before
                 upload = await self._receiver.receive_masked(party, headers, attempt, body, incoming)
                 size = upload.staged.total_bytes
                 number = attempt.spec.attempt
@@ -408,7 +420,7 @@ class RoundService:
         try:
             foldings = self._apply(offer)
         finally:
-            if not foldings:
+            if not foldings:  # refused or ignored, so nobody else will free its bytes
                 upload.staged.close()
         attempt = self.state.current
         assert attempt is not None
@@ -482,13 +494,15 @@ class RoundService:
         self.queries.wake()
 
     def _apply(self, event: Event) -> "list[asyncio.Future[Any]]":
-        """Apply an event and return the steps that it started."""
+        """Apply an event, perform its commands, and return the futures of the work that they have started."""
         before = self.state
         following = step(before, event)
         self.state = following.state
         self._log_failures(before.current, event)
-        futures = [future for command in following.commands if (future := self._perform(command)) is not None]
-        if before.current is not self.state.current or before.last is not self.state.last:
+        started = [self._perform(command) for command in following.commands]
+        futures = [future for future in started if future is not None]
+        has_changed = before.current is not self.state.current or before.last is not self.state.last
+        if has_changed:
             if not isinstance(event, OfferAnswer | QueryPosed):  # no view shows them
                 self._changed.set()
             if self.state.current is not None and self.state.current.state is RoundState.ABANDONED:
@@ -546,21 +560,21 @@ class RoundService:
         self._deadline = asyncio.get_running_loop().call_later(attempt.spec.deadline_seconds, self._apply, passed)
 
     def _start(self, attempt: Attempt) -> "asyncio.Future[None]":
-        key = {"round": attempt.round, "attempt": attempt.spec.attempt}
+        attempt_id = {"round": attempt.round, "attempt": attempt.spec.attempt}
         self._start_timer(attempt)
         if self._step is not None:
             self._receiver.expect_answers(self._step.layout)
         started = self._writer.start_attempt(attempt.spec, self._step)
-        started.add_done_callback(lambda future: self._lost_if_failed(future, **key))
+        started.add_done_callback(lambda future: self._lost_if_failed(future, **attempt_id))
         return started
 
     async def _finish_fold(
         self, command: Fold | AddSum | AddMasked, staged: Sink, folding: "asyncio.Future[None]"
     ) -> None:
         """Report the end of a fold, even if the client has disconnected."""
-        if not folding.done():  # a small one is
+        if not folding.done():  # a small update has been added at once
             await asyncio.wait([folding])
-        if command.round > 0:
+        if command.round > 0:  # the writer keeps the initial model until its commit
             staged.close()
         if self._lost_if_failed(folding, round=command.round, attempt=command.attempt):
             raise Refusal(ErrorCode.UNAVAILABLE, "the update could not be folded")
@@ -575,6 +589,7 @@ class RoundService:
         self._metrics.accepted.inc(len(command.clients) if isinstance(command, AddSum) else 1)
 
     def _lost_if_failed(self, future: "asyncio.Future[None]", *, round: int, attempt: int) -> bool:  # noqa: A002 - as in the events
+        """Return whether work on the sums has failed, and if so, tell the machine that they are lost."""
         error = None if future.cancelled() else future.exception()
         if error is not None:
             _log.error("attempt %d of round %d lost its sums", attempt, round, exc_info=error)
@@ -582,6 +597,7 @@ class RoundService:
         return error is not None
 
     def _keep(self, record: RoundRecord) -> "asyncio.Future[None]":
+        """Have a complete record appended to the round log, and tell the machine when it is there."""
         kept = self._writer.perform(lambda: self.store.keep(record))
 
         def done(future: "asyncio.Future[None]") -> None:
@@ -609,9 +625,9 @@ class RoundService:
             definitive = isinstance(error, AlgorithmError)
             message = str(error) if definitive else f"cannot write the checkpoint of round {attempt.round}: {error}"
             self._metrics.commits_failed.inc()
-            key = {"round": attempt.round, "attempt": attempt.spec.attempt}
+            attempt_id = {"round": attempt.round, "attempt": attempt.spec.attempt}
             reason = Reason.CLIENTS_DISAGREE if isinstance(error, DisagreementError) else Reason.STRATEGY_FAILED
-            self._apply(CommitFailed(**key, message=message, is_definitive=definitive, reason=reason))
+            self._apply(CommitFailed(**attempt_id, message=message, is_definitive=definitive, reason=reason))
             return
         await self._acknowledged()
         self._writer.end_round()
@@ -633,7 +649,7 @@ class RoundService:
         self._apply(Committed(record=record))
 
     async def _await_steps(self, futures: "list[asyncio.Future[Any]]") -> None:
-        """Wait for the steps that a request started; refuse it if one fails for lack of disk space or memory."""
+        """Wait for the work that a request started; refuse the request if it fails for lack of disk space or memory."""
         for future in futures:
             try:
                 await asyncio.shield(future)

@@ -8,6 +8,9 @@ digest is in the metadata as well.
 
 Order of a commit: state, checkpoint, and the manifest with the round's record, each written, fsynced and
 renamed, and its folder fsynced. Only then are old checkpoints removed. A checkpoint counts once the manifest names it.
+
+The newest round's record is *pending* in the manifest, and enters the round log when its evaluation is complete. A
+*term* rises when another operator or leading aggregator takes over; the *stamp* is the term of the newest checkpoint.
 """
 
 import logging
@@ -82,14 +85,15 @@ class CheckpointStore:
     def __init__(self, folder: Path, disk: Disk | None = None, *, job_uid: str | None = None) -> None:
         self.folder = folder
         self._inherited: tuple[str, dict[str, str]] = "", {}
+        """The cache of `inherited`: a checkpoint's digest, and its metadata."""
         self._statistics: frozenset[str] | None = None
         self.possible_variances: tuple[str, ...] = ()
-        """Those of the model's description, once `statistics` has read it."""
+        """The names of the tensors that may be variances, once `statistics` has read the model's description."""
         self._disk = disk or Disk()
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
         self._manifest_file = folder / MANIFEST_FILE
-        check_format(self._manifest_file)  # even the lock is a write
+        check_format(self._manifest_file)  # before the lock, whose file would change a folder of an unknown format
         try:
             folder.mkdir(parents=True, exist_ok=True)
             self._lock = _locked(folder / LOCK_FILE)
@@ -119,7 +123,9 @@ class CheckpointStore:
     def record(self) -> RoundRecord | None:
         """Record of the committed round, complete or not."""
         pending = self.manifest.pending
-        return pending if pending is None or pending.round > self.log.last_round else self.log.record(pending.round)
+        if pending is None or pending.round > self.log.last_round:
+            return pending
+        return self.log.record(pending.round)  # this copy has the evaluation
 
     def find(self, which: str) -> CheckpointInfo | None:
         """Return the checkpoint called ``best`` or by a round's number, if it is kept."""
@@ -159,20 +165,22 @@ class CheckpointStore:
         committed = self.manifest.committed
         if committed is None:
             return {}
-        if self._inherited[0] != committed.digest:
+        cached_digest, metadata = self._inherited
+        if cached_digest != committed.digest:
             with self.open(checkpoint_name(committed.round)) as file:
-                self._inherited = committed.digest, inheritable(file_header(file, committed.bytes).metadata)
-        return self._inherited[1]
+                metadata = inheritable(file_header(file, committed.bytes).metadata)
+                self._inherited = (committed.digest, metadata)
+        return metadata
 
     def statistics(self) -> frozenset[str]:
-        """Return the names of the tensors that are measured, not learned.
+        """Return the names of the tensors that are measured, not learned, such as the running means of BatchNorm.
 
         Raises:
             OSError: The round log cannot be read.
         """
         assert self.tensors is not None
         if self._statistics is None:
-            first = self.log.record(0) or self.record
+            first = self.log.record(0) or self.record  # round 0 may still be pending
             names = (tensor.name for tensor in self.tensors.tensors)
             description = first.description if first else None
             self._statistics = statistics_among(names, description)
@@ -227,18 +235,21 @@ class CheckpointStore:
         if term is not None and term != self.manifest.term:
             raise Refusal(ErrorCode.STALE_TERM, f"term {term} is outdated: the current term is {self.manifest.term}")
         committed = self.manifest.committed
-        assert round_number == self.last_round + 1  # compare-and-set
+        assert round_number == self.last_round + 1  # no round is skipped, or committed twice
         if self.manifest.pending is not None:
             self.log.append(self.manifest.pending)  # a record leaves the manifest only after it is in the log
         parent = None if committed is None else committed.digest
-        metadata = {ROUND_KEY: str(round_number)} | ({} if parent is None else {PARENT_KEY: parent})
-        metadata |= {**self.inherited(), **(extra or {})}
+        metadata = {ROUND_KEY: str(round_number)}
+        if parent is not None:
+            metadata[PARENT_KEY] = parent
+        metadata.update(self.inherited())
+        metadata.update(extra or {})
         if base is not None and base.digest != parent:
             metadata[BASE_KEY] = base.digest
         if state is not None:
             name = state_name(round_number)
-            written, size = self._write(name, state.tensors, {ROUND_KEY: str(round_number)}, state.data)
-            metadata |= {STATE_KEY: written, STATE_BYTES_KEY: str(size)}
+            state_digest, size = self._write(name, state.tensors, {ROUND_KEY: str(round_number)}, state.data)
+            metadata |= {STATE_KEY: state_digest, STATE_BYTES_KEY: str(size)}
         digest, total_bytes = self._write(checkpoint_name(round_number), tensors, metadata, data)
         info = CheckpointInfo(round=round_number, digest=digest, parent=parent, bytes=total_bytes)
         record = make_record(info)
@@ -280,7 +291,8 @@ class CheckpointStore:
         committed = self.manifest.committed
         best = self.manifest.best
         is_new = best is None or best.digest != record.digest
-        if record.best and is_new and committed is not None and committed.digest == record.digest:
+        is_committed = committed is not None and committed.digest == record.digest
+        if record.best and is_new and is_committed:
             self._update_manifest(best=committed)
             self._prune()
 
@@ -294,7 +306,9 @@ class CheckpointStore:
         committed = self.manifest.committed
         for name in ("previous", "best"):
             info: CheckpointInfo | None = getattr(self.manifest, name)
-            problem = None if info is None or info == committed else checkpoint_problem(self.folder, info)
+            if info is None or info == committed:
+                continue
+            problem = checkpoint_problem(self.folder, info)
             if problem is not None:
                 _log.warning("dropping the %s checkpoint: %s", name, problem)
                 self.manifest = self.manifest.model_copy(update={name: None})
@@ -328,7 +342,8 @@ class CheckpointStore:
         }
         with suppress(OSError):
             for name in os.listdir(self.staging_folder):  # noqa: PTH208 - as in `open`
-                if name.startswith("round-") and ".safetensors" in name and f"{CHECKPOINT_FOLDER}/{name}" not in kept:
+                is_tensor_file = name.startswith("round-") and ".safetensors" in name  # also with a temporary suffix
+                if is_tensor_file and f"{CHECKPOINT_FOLDER}/{name}" not in kept:
                     self._remove(self.staging_folder / name)
 
     def _remove(self, path: Path) -> None:

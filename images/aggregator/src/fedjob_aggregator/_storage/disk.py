@@ -1,7 +1,7 @@
 """Files: written durably, or unnamed ones for uploads that do not fit into memory.
 
-A sink is filled on the event loop and drained, block by block, by one worker thread at a time. Once it is full, its
-bytes can be read again by the thread that folds.
+A *sink* holds the body of one upload until it is added to the round's sums. It is filled on the event loop and drained,
+block by block, by one worker thread at a time. Once it is full, the thread that adds it can read its bytes again.
 """
 
 import os
@@ -57,7 +57,8 @@ def write_all(write: Callable[[memoryview], int | None], block: bytes | memoryvi
     """Write a whole block to a raw file, which may accept only a part at a time."""
     rest = memoryview(block)
     while rest:
-        rest = rest[write(rest) or 0 :]
+        num_written = write(rest) or 0
+        rest = rest[num_written:]
 
 
 def read_blocks(file: IO[bytes], begin: int, end: int, block_bytes: int = READ_BLOCK_BYTES) -> Iterator[memoryview]:
@@ -117,7 +118,8 @@ class Sink:
         number, begin = divmod(self._received, self._block_bytes)
         if self._file is not None and number - self._stored_blocks == 2:
             return memoryview(b"")
-        return self._block(number)[begin : begin + self.total_bytes - self._received]
+        missing_bytes = self.total_bytes - self._received
+        return self._block(number)[begin : begin + missing_bytes]
 
     def advance(self, count: int) -> None:
         """Count bytes that were written to `space`."""
@@ -126,8 +128,8 @@ class Sink:
     def ready_bytes(self) -> int:
         """Return the length of the full blocks that were not taken yet; the body's last block may be shorter."""
         received = self._received  # read once: a worker calls this while the event loop advances
-        rest = 0 if received == self.total_bytes else received % self._block_bytes
-        return received - rest - self._taken
+        in_partial_block = 0 if received == self.total_bytes else received % self._block_bytes
+        return received - in_partial_block - self._taken
 
     def take(self) -> memoryview | None:
         """Return the next full block, or in memory all full blocks; `store` the result before taking more."""
@@ -137,6 +139,7 @@ class Sink:
         return block or None
 
     def _block(self, number: int) -> memoryview:
+        """Return the memory of a block of the body. With a file, the blocks use two buffers in turn."""
         begin = self._block_bytes * (number if self._file is None else number % 2)
         return self._memory[begin : begin + self._block_bytes]
 

@@ -33,10 +33,10 @@ class FailureLog:
     def append(self, failures: list[LoggedFailure]) -> None:
         """Add failures and drop the oldest."""
         self._lines.extend(failure.model_dump_json(by_alias=True).encode() for failure in failures[-MAX_FAILURES:])
-        new = self._file.with_name(self._file.name + TEMPORARY_SUFFIX)
+        temporary = self._file.with_name(self._file.name + TEMPORARY_SUFFIX)
         try:
-            new.write_bytes(b"".join(line + b"\n" for line in self._lines))
-            retry_while_busy(lambda: new.replace(self._file))
+            temporary.write_bytes(b"".join(line + b"\n" for line in self._lines))
+            retry_while_busy(lambda: temporary.replace(self._file))
         except OSError as error:
             _log.warning("cannot write %s: %s", self._file, error)
 

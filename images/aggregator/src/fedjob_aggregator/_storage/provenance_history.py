@@ -1,4 +1,8 @@
-"""Find the clients whose data or code has changed, or differs. A new pod cannot know that, but the round log does."""
+"""Find the clients whose data or code has changed, or differs. A new pod cannot know that, but the round log does.
+
+With each update, a client reports *fingerprints*: hashes of its data, its trainer and its algorithm. Only fingerprints
+of the same *scope*, such as one class, can be compared. Each commit stores the findings in the round's record.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -17,18 +21,18 @@ class ProvenanceHistory:
 
     def _forget(self) -> None:
         self._next_round = 0
+        # The first fingerprints, by scope and client.
         self._data: dict[str, dict[int, str]] = {}
         self._code: dict[str, dict[int, str]] = {}
-        """By scope and client."""
+        # Ordered sets of the clients whose fingerprints have changed since.
         self._new_data: dict[int, None] = {}
         self._new_code: dict[int, None] = {}
-        """Clients in the order in which they were noticed."""
 
     def discrepancies(self, log: RoundLogFile, contributors: Iterable[Contribution]) -> dict[str, tuple[int, ...]]:
-        """Return `RoundRecord.discrepancies` for the next round."""
-        if self._next_round > log.last_round + 1:  # it was a standby, and has removed rounds
+        """Return the clients with each kind of discrepancy, for the record of the next round."""
+        if self._next_round > log.last_round + 1:  # as a standby, this aggregator has removed rounds from its log
             self._forget()
-        for record in log.records(self._next_round, lambda line: b'Fingerprint"' in line or b'"discrepancies"' in line):
+        for record in log.records(self._next_round, _mentions_provenance):
             self._note_record(record)
         self._next_round = log.last_round + 1
         self._note_round(contributors)
@@ -51,17 +55,19 @@ class ProvenanceHistory:
             if Notice.DATA_CHANGED in (item.notices or ()):
                 self._new_data[item.client] = None
 
-    def _note(self, client: int, own: Provenance) -> None:
-        for fingerprint, first, changed in (
-            (own.data_fingerprint, self._data, self._new_data),
-            (own.trainer_fingerprint, self._code, self._new_code),
-            (own.algorithm_fingerprint, self._code, self._new_code),
+    def _note(self, client: int, reported: Provenance) -> None:
+        """Remember a client's first fingerprints, and mark it if later ones differ."""
+        for fingerprint, first_by_scope, changed_clients in (
+            (reported.data_fingerprint, self._data, self._new_data),
+            (reported.trainer_fingerprint, self._code, self._new_code),
+            (reported.algorithm_fingerprint, self._code, self._new_code),
         ):
-            if (
-                fingerprint
-                and first.setdefault(scope_of(fingerprint), {}).setdefault(client, fingerprint) != fingerprint
-            ):
-                changed[client] = None
+            if not fingerprint:
+                continue
+            first_by_client = first_by_scope.setdefault(scope_of(fingerprint), {})
+            first_fingerprint = first_by_client.setdefault(client, fingerprint)
+            if fingerprint != first_fingerprint:
+                changed_clients[client] = None
 
     def _with_other_code(self) -> Iterator[int]:
         """Yield the clients that began with another version of a class than most did; without a majority, all."""
@@ -69,3 +75,8 @@ class ProvenanceHistory:
             counts = Counter(versions.values())
             if len(counts) > 1:
                 yield from (client for client, version in versions.items() if 2 * counts[version] <= len(versions))
+
+
+def _mentions_provenance(line: bytes) -> bool:
+    """Return whether a line of the log is worth parsing, because it has a field such as ``dataFingerprint``."""
+    return b'Fingerprint"' in line or b'"discrepancies"' in line

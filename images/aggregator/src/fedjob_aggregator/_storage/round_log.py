@@ -35,6 +35,7 @@ class RoundLogFile:
         self._disk = disk
         self._path = path
         self._ends = self._load()
+        """For each round, the offset in the file after its line."""
         self._newest: RoundRecord | None = None
         """The record that was appended last, which the next commit reads again."""
 
@@ -86,11 +87,14 @@ class RoundLogFile:
         return RoundRecord.model_validate_json(self._line(round_number))
 
     def records(self, since: int, needs: Callable[[bytes], bool]) -> Iterator[RoundRecord]:
-        """Yield the records from round ``since`` on. Those whose line fails a test may be left out, and not parsed."""
+        """Yield the records from round ``since`` on. To save parsing, lines that fail ``needs`` may be left out."""
         for number in range(since, self.last_round + 1):
-            if (newest := self._newest) is not None and newest.round == number:
+            newest = self._newest
+            if newest is not None and newest.round == number:
                 yield newest
-            elif needs(line := self._line(number)):
+                continue
+            line = self._line(number)
+            if needs(line):
                 yield RoundRecord.model_validate_json(line)
 
     def page(self, since: int, limit: int) -> tuple[list[bytes], bool]:
@@ -104,7 +108,8 @@ class RoundLogFile:
             if lines and size > MAX_PAGE_BYTES:
                 break
             lines.append(line)
-        return lines, since + len(lines) <= last
+        has_more = since + len(lines) <= last
+        return lines, has_more
 
     @property
     def _end(self) -> int:
@@ -114,9 +119,10 @@ class RoundLogFile:
         begin = self._ends[number - 1] if number else 0
         with self._path.open("rb", buffering=0) as file:
             file.seek(begin)
-            return file.read(self._ends[number] - begin - 1)
+            return file.read(self._ends[number] - begin - 1)  # without the newline
 
     def _load(self) -> list[int]:
+        """Return the ends of the complete lines, and cut off an incomplete one."""
         ends = line_ends(self._path)
         end = ends[-1] if ends else 0
         with self._path.open("ab") as file:

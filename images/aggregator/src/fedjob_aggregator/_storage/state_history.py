@@ -19,10 +19,10 @@ class StateHistory:
 
     def lost(self, log: RoundLogFile, contributors: Iterable[Contribution]) -> tuple[int, ...]:
         """Return the contributors of the next round whose state is not the one that they had in their last."""
-        if self._next_round > log.last_round + 1:  # it was a standby, and has removed rounds
+        if self._next_round > log.last_round + 1:  # as a standby, this aggregator has removed rounds from its log
             self._since = {}
             self._next_round = 0
-        # Most jobs have no state, and parse nothing.
+        # Until a client has reported a state, lines without one need no parsing. In most jobs, that is all of them.
         for record in log.records(self._next_round, lambda line: bool(self._since) or b'"stateSince"' in line):
             self._note(record)
             self._next_round = record.round + 1

@@ -1,4 +1,8 @@
-"""Verify an update with 16 or 8 bits (`_numerics.quantization`) as the float32 update that it stands for."""
+"""Verify an update with 16 or 8 bits per value as the float32 update that it stands for.
+
+Such *narrow* tensors come with the tensor `SCALES`, which has a *factor* for each block of values. To *widen* them is
+to multiply by these factors. The receiver of uploads calls ``header`` once, and ``values`` for each piece that arrives.
+"""
 
 from bisect import bisect_right
 from itertools import islice
@@ -29,14 +33,18 @@ class NarrowCheck:
         self.max_header_bytes = check.max_header_bytes
         self._check = check
         self._wide: Header | None = None
-        """``None`` if the upload has no narrow tensor."""
+        """The header that the upload would have in float32; ``None`` if it has no narrow tensor."""
         self._begins: dict[str, int] = {}
+        """The offset that each tensor would have in float32."""
         self._factors = bytearray()
         self._scales: dict[str, Values] = {}
+        """The factors by tensor, once all have arrived."""
 
     def header(self, header: Header) -> None:
         """Refuse unexpected tensors, and an order in which values would be unaligned or precede their factors."""
-        if (schema := wide_schema(header.schema)) is header.schema:
+        schema = wide_schema(header.schema)
+        is_wide_already = schema is header.schema
+        if is_wide_already:
             self._check.header(header)
             return
         self._wide = Header(schema=schema, placements=schema.placements, metadata=header.metadata, data_begin=0)
@@ -56,17 +64,20 @@ class NarrowCheck:
             if place.begin >= end:
                 break
             start = max(begin, place.begin)
-            if part := data[start - begin : place.end - begin]:
-                self._tensor(header, place, (start - place.begin) // place.spec.dtype.bytes, part)
+            part = data[start - begin : place.end - begin]
+            if part:
+                element = (start - place.begin) // place.spec.dtype.bytes
+                self._check_part(header, place, element, part)
 
-    def _tensor(self, header: Header, place: Placement, element: int, data: memoryview) -> None:
+    def _check_part(self, header: Header, place: Placement, element: int, data: memoryview) -> None:
+        """Widen and check the values of one tensor from the index ``element`` on; only collect those of `SCALES`."""
         assert self._wide is not None
         spec = place.spec
-        width = max(place.spec.dtype.bytes, 4)
+        wide_value_bytes = max(place.spec.dtype.bytes, 4)
         if spec.name == SCALES:
             self._factors += data
             return
         if is_narrow(spec):
             self._scales = self._scales or scales_by_tensor(header.schema, self._factors)
             data = widened(data, spec.dtype, self._scales[spec.name], element).data.cast("B")
-        self._check.values(self._wide, self._begins[spec.name] + width * element, data)
+        self._check.values(self._wide, self._begins[spec.name] + wide_value_bytes * element, data)

@@ -2,6 +2,10 @@
 
 Each client has one upload at a time. A new one replaces an older one, so that a client that restarts after a crash need
 not wait for its dead connection.
+
+To *stage* a body is to keep it in a `Sink`, in memory or on disk, until it is added to the round's sums. A *delta* is
+an update: the difference to the global model. A *host* uploads the *partial sum* of its clients' updates, and a *party*
+of a secure sum uploads them masked.
 """
 
 import asyncio
@@ -119,7 +123,8 @@ def _check_headers(headers: UploadHeaders, max_bytes: int, expected: str = SAFET
     examples = headers.examples
     if length > max_bytes:
         raise Refusal(ErrorCode.TOO_LARGE, f"the body has {length} bytes, the limit is {max_bytes}")
-    if not (examples.isascii() and examples.isdigit() and len(examples) <= 19) or int(examples) > MAX_EXAMPLES:
+    is_whole_number = examples.isascii() and examples.isdigit() and len(examples) <= 19  # the digits of 2**63
+    if not is_whole_number or int(examples) > MAX_EXAMPLES:
         raise Refusal(ErrorCode.BAD_EXAMPLES, f"{EXAMPLES_HEADER} must be a whole number from 0 to {MAX_EXAMPLES}")
     return length, int(examples)
 
@@ -133,7 +138,10 @@ def max_header_bytes(delta: TensorSchema) -> int:
 
 
 class DeltaCheck:
-    """Requires the model's tensors in float32, up to `LARGEST`; at most `MAX_LARGE` values may exceed the sums."""
+    """Requires the model's tensors in float32, with absolute values up to `LARGEST`.
+
+    Values above ``max_summable`` could overflow the 64-bit sums. Up to `MAX_LARGE` of them are added separately.
+    """
 
     def __init__(self, delta: TensorSchema, kernels: Kernels, max_summable: float) -> None:
         self.max_header_bytes = max_header_bytes(delta)
@@ -215,7 +223,7 @@ class SumsCheck:
         self.max_header_bytes = max_header_bytes(expected)
         self._expected = expected
         self._weighted = weighted
-        self._end = sum(spec.nbytes for spec in expected.tensors if spec.dtype is DType.F64)
+        self._float64_end = sum(spec.nbytes for spec in expected.tensors if spec.dtype is DType.F64)
 
     @property
     def limit(self) -> float:
@@ -225,16 +233,18 @@ class SumsCheck:
     def header(self, header: Header) -> None:
         """Refuse unexpected tensors."""
         compare_schema(self._expected, header.schema)
-        if any(place.spec.dtype is DType.F64 and place.end > self._end for place in header.placements):
+        if any(place.spec.dtype is DType.F64 and place.end > self._float64_end for place in header.placements):
             raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "an F32 tensor comes before an F64 one; put those first")
 
     def values(self, header: Header, begin: int, data: memoryview) -> None:
         """Refuse bad values; ``begin`` is an offset in the data section."""
-        size = max(self._end - begin, 0)
-        if self._weighted and len(data) > size:
-            self._weighted.values(header, begin + size, data[size:])
-        values = np.frombuffer(data[:size], dtype="<f8")
-        for element in np.flatnonzero(~(np.abs(values) <= sums.LARGEST))[:1].tolist():
+        float64_bytes = max(self._float64_end - begin, 0)
+        if self._weighted and len(data) > float64_bytes:
+            self._weighted.values(header, begin + float64_bytes, data[float64_bytes:])
+        values = np.frombuffer(data[:float64_bytes], dtype="<f8")
+        out_of_range = np.flatnonzero(~(np.abs(values) <= sums.LARGEST))  # negated, so that it includes NaN
+        if len(out_of_range):
+            element = int(out_of_range[0])
             name, index = _where(header, begin + 8 * element)
             raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, f"the sum {name} has the value {values[element]} at {index}")
 
@@ -387,6 +397,7 @@ class Reception:
             self._sink.close()
 
     def _work(self) -> None:
+        """Verify the full blocks at once, or start a worker for them unless one is running."""
         if self._workers is None:
             for block in iter(self._sink.take, None):
                 self._verifier.feed(block)
@@ -499,13 +510,13 @@ class UploadReceiver:
         Raises:
             Refusal: A header or the body is wrong, or the upload was interrupted.
         """
-        most = attempt.spec.max_model_bytes if attempt.round == 0 else self._max_delta_bytes
-        length, examples = _check_headers(headers, most)
-        async with self._turn(client, incoming):
+        max_bytes = attempt.spec.max_model_bytes if attempt.round == 0 else self._max_delta_bytes
+        length, examples = _check_headers(headers, max_bytes)
+        async with self._upload_slot(client, incoming):
             started = time.monotonic()
             check = self._check(attempt.spec, examples)
-            kind = attempt.spec.update_type if attempt.round else None
-            verifier = Verifier(check, length, [DTYPES[kind]] if kind else [])
+            narrow_type = attempt.spec.update_type if attempt.round > 0 else None
+            verifier = Verifier(check, length, narrow=[DTYPES[narrow_type]] if narrow_type else [])
             header, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         participant = attempt.participants[client]
         update = Contribution(
@@ -531,9 +542,9 @@ class UploadReceiver:
         """
         assert self._delta is not None
         assert attempt.sum_rule is not None
-        most = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
-        length, _ = _check_headers(headers, most, SUM_MEDIA_TYPE)
-        async with self._turn(clients, incoming):
+        max_bytes = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
+        length, _ = _check_headers(headers, max_bytes, SUM_MEDIA_TYPE)
+        async with self._upload_slot(clients, incoming):
             started = time.monotonic()
             verifier = SumVerifier(self._delta.elements, attempt.sum_rule, clients)
             entries, staged = await self._verified(headers.digest, verifier, length, body, incoming)
@@ -554,7 +565,7 @@ class UploadReceiver:
         if length != expected:
             detail = f"the masked input has {length} bytes, round {attempt.round} needs {expected}"
             raise Refusal(ErrorCode.WRONG_SHAPE, detail)
-        async with self._turn(party, incoming):
+        async with self._upload_slot(party, incoming):
             _, staged = await self._verified(headers.digest, MaskedVerifier(), length, body, incoming)
         return MaskedUpload(staged=staged)
 
@@ -569,13 +580,14 @@ class UploadReceiver:
         length, _ = _check_headers(headers, expected, ANSWER_MEDIA_TYPE)
         if length != expected:
             raise Refusal(ErrorCode.WRONG_SHAPE, f"the answer has {length} bytes, its query needs {expected}")
-        async with self._turn(party, incoming):
+        async with self._upload_slot(party, incoming):
             is_inline = length <= INLINE_ANSWER_BYTES
-            verified = self._verified(headers.digest, MaskedVerifier(), length, body, incoming, is_inline=is_inline)
-            return (await verified)[1]
+            verifier = MaskedVerifier()
+            _, staged = await self._verified(headers.digest, verifier, length, body, incoming, is_inline=is_inline)
+            return staged
 
     @asynccontextmanager
-    async def _turn(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:
+    async def _upload_slot(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:
         """Replace an older upload of a client or host, and wait until there is room for this one."""
         older = self._incoming.get(sender)
         if older is not None:
@@ -594,10 +606,10 @@ class UploadReceiver:
                 del self._incoming[sender]
 
     def _check(self, spec: RoundSpec, examples: int) -> Check:
-        if self._delta is None:
+        if self._delta is None:  # there is no model yet
             return InitialCheck()
-        limit = fitting(weight(spec, examples), len(spec.participants), spec.scale_bits)
-        check = DeltaCheck(self._delta, self._kernels.current, limit)
+        max_summable = fitting(weight(spec, examples), len(spec.participants), spec.scale_bits)
+        check = DeltaCheck(self._delta, self._kernels.current, max_summable)
         return SumsCheck(self._delta, check) if self._has_exact_sums else check
 
     async def _verified(
@@ -610,6 +622,7 @@ class UploadReceiver:
         *,
         is_inline: bool = False,
     ) -> tuple[Content_co, Sink]:
+        """Receive a body, and return the verifier's result with the staged bytes. ``is_inline`` avoids threads."""
         if length <= SMALL_BODY_BYTES:
             content = memoryview(await body.read())
             incoming.received_bytes = length
@@ -621,8 +634,10 @@ class UploadReceiver:
             sink = self._area.open(length)
         except OSError as error:
             raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {error}") from error
-        reception = Reception(sink, verifier, None if is_inline and len(sink.space()) == length else self._workers)
-        watch = asyncio.create_task((self._watch_pieces if body.is_resumable else self._watch)(reception, incoming))
+        stays_on_loop = is_inline and len(sink.space()) == length  # the whole body fits into the sink's memory
+        reception = Reception(sink, verifier, workers=None if stays_on_loop else self._workers)
+        watch_for_silence = self._watch_pieces if body.is_resumable else self._watch
+        watch = asyncio.create_task(watch_for_silence(reception, incoming))
         try:
             await body.move(reception, length)
             await reception.room()
@@ -650,11 +665,16 @@ class UploadReceiver:
         seen = 0
         silence = 0.0
         step = self._idle_seconds / 4
-        while silence < self._idle_seconds * (0.5 if len(self._incoming) > self._max_uploads else _PAUSE_FACTOR):
+        while silence < self._longest_pause():
             await asyncio.sleep(step)
-            silence = silence + step if reception.received_bytes == seen and reception.space() else 0.0
+            is_silent = reception.received_bytes == seen and bool(reception.space())
+            silence = silence + step if is_silent else 0.0
             seen = reception.received_bytes
         incoming.interrupt(Refusal(ErrorCode.TRUNCATED, f"no piece arrived for {silence:g} s after {seen} bytes"))
+
+    def _longest_pause(self) -> float:
+        others_wait = len(self._incoming) > self._max_uploads
+        return self._idle_seconds * (0.5 if others_wait else _PAUSE_FACTOR)
 
 
 def _contribution(entry: SumEntry, attempt: Attempt, transfer_seconds: float) -> Contribution:

@@ -33,7 +33,7 @@ class SumVerifier:
         self._clients = clients
         self._digest = Digest("xxh3-128")
         self._largest = 0
-        self._tail = bytearray()
+        self._entries_json = bytearray()
 
     def feed(self, block: memoryview) -> None:
         """Take the next bytes; the length of all blocks but the last is a multiple of 8."""
@@ -42,7 +42,7 @@ class SumVerifier:
         sums = np.frombuffer(block, dtype=SUM_TYPE, count=count // SUM_BYTES)
         self._largest = max(self._largest, int(sums.max(initial=0)), -int(sums.min(initial=0)))
         self._missing_bytes -= count
-        self._tail += block[count:]
+        self._entries_json += block[count:]
 
     def finish(self, announced: str) -> tuple[SumEntry, ...]:
         """Return the entries of the complete body.
@@ -52,17 +52,16 @@ class SumVerifier:
         """
         check_digest(self._digest, announced)
         try:
-            entries = SumEntries.model_validate_json(self._tail).entries
+            entries = SumEntries.model_validate_json(self._entries_json).entries
         except ValidationError as error:
             detail = f"a partial sum has 8 bytes for each value of the model, then its entries: {describe(error)}"
             raise Refusal(ErrorCode.MALFORMED_WEIGHTS, detail) from None
         if foreign := [entry.client for entry in entries if entry.client not in self._clients]:
             raise Refusal(ErrorCode.FORBIDDEN, f"client {foreign[0]} does not belong to this host")
-        if self._largest > (most := largest_sum(self._rule, entries)):
-            detail = (
-                f"a sum has the absolute value {self._largest}, but its {len(entries)} updates reach {most} at most"
-            )
-            raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, detail)
+        bound = largest_sum(self._rule, entries)
+        if self._largest > bound:
+            reach = f"its {len(entries)} updates reach {bound} at most"
+            raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, f"a sum has the absolute value {self._largest}, but {reach}")
         return entries
 
 

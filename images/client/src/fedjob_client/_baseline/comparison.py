@@ -2,6 +2,9 @@
 
 With ``training.localBaseline``, each evaluation goes through `with_baseline`. The resulting `Baseline` has as many
 figures as the site's policy allows, or a *problem*: the reason why no fair comparison is possible.
+
+The *lone* model is the one trained alone. *Outcomes* are a model's results on single examples. ``min_cell`` is the
+fewest patients for which the site tells a figure.
 """
 
 import logging
@@ -38,7 +41,7 @@ _log = logging.getLogger(__name__)
 def with_baseline(
     job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, evaluation: Callable[[], EvaluationView]
 ) -> EvaluationView:
-    """Run the evaluation of the federated model, and add the comparison. A failure of that becomes its problem.
+    """Evaluate the federated model, and add the comparison. If only the comparison fails, it says so as its problem.
 
     With secure sums the comparison is stored instead, and the result is that of a job without one.
     """
@@ -77,16 +80,15 @@ def _compared(
     if test is not None and test.patients is not None and patient_total(len(test), test.patients) < min_cell:
         return Baseline(problem=f"it has fewer than {min_cell} held-out patients")
     evaluate_alone = partial(_evaluated, replace(model, params=lone.params), task)
-    step = (task.base.round, 1)
+    step = (task.base.round, 1)  # an evaluation follows its round's training, which is (round, 0)
     alone = job.call_alone(evaluate_alone, step=step, columns=task.columns, preparation=model.preparation)
     patients = _patients(job, federated.outcomes)
     metrics = compared_metrics(federated, alone, min_cell, patients)
     if not metrics:
         return Baseline(problem="the two models have no finite metric in common that the site tells")
-    is_detailed = job.context.disclosure is not None and (
-        job.config.index < MAX_DETAILED_CLIENTS or job.config.keeps_comparison
-    )
-    allowed = site.shown({CONFUSION: 0, ROC: 0}) if is_detailed else {}
+    has_room_for_details = job.config.index < MAX_DETAILED_CLIENTS or job.config.keeps_comparison
+    is_detailed = job.context.disclosure is not None and has_room_for_details
+    allowed = site.shown({CONFUSION: 0, ROC: 0}) if is_detailed else {}  # the policy filters by name; 0 is a dummy
     return Baseline(
         rounds=lone.rounds,
         metrics=metrics,
@@ -96,6 +98,7 @@ def _compared(
 
 
 def _lone_model(job: Loaded, model: LoadedModel, number: int) -> LoneModel | None:
+    """Return the lone model after round ``number``. A regression has only one, which is fitted at the first call."""
     models = lone_models(job)
     if job.config.traits.trains:
         return models.latest(before=number + 1)
@@ -125,7 +128,7 @@ def _patients(job: Loaded, outcomes: Outcomes) -> Array | None:
     test = _held_out(job.trainer)
     patients = None if test is None else test.patients
     if isinstance(rows, ExampleRows) and rows.listing.has_patients:
-        patients = rows.groups[rows.numbers]
+        patients = rows.groups[rows.numbers]  # the patients of all listed examples, at the held-out positions
     if test is None or patients is None:
         return None
     if outcomes.weights is not None:  # a trainer that weights its examples leaves out those without weight

@@ -2,7 +2,8 @@
 
 With ``training.localBaseline``, a client evaluates the *federated* model and the one that it has trained *alone* on the
 same examples. The figures are their metrics with intervals, confusion matrices and ROC curves. ``least`` is the site's
-smallest permitted count of patients: no cell and no step of a curve may stand for fewer.
+smallest permitted count of patients: no cell and no step of a curve may stand for fewer. ``patients`` has the patient
+of each example. It is ``None`` if each example counts alone, and empty if the patients cannot be assigned to them.
 """
 
 import math
@@ -34,8 +35,10 @@ from fedjob_protocol._records.local_baseline import (
 )
 
 _LARGEST: Final = 1e99
-_FIRST: Final = ("loss", "accuracy", "auc", "concordance")
-_RATES: Final = {"sensitivity": 1, "specificity": 0}
+"""Larger metrics count as not finite."""
+_MAIN_METRICS: Final = ("loss", "accuracy", "auc", "concordance")
+_CLASS_BY_RATE: Final = {"sensitivity": 1, "specificity": 0}
+"""Each of these rates is the accuracy within one class."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +52,9 @@ class Evaluated:
         """Return each example's value of a metric, if their mean is what the trainer has reported."""
         values = self.outcomes.values.get(name)
         weights = self.outcomes.weights
-        if name in _RATES and self.outcomes.classes == 2:
-            values = self.outcomes.values["accuracy"][self.outcomes.y == _RATES[name]]
+        if name in _CLASS_BY_RATE and self.outcomes.classes == 2:
+            is_in_class = self.outcomes.y == _CLASS_BY_RATE[name]
+            values = self.outcomes.values["accuracy"][is_in_class]
         if values is None or not len(values) or name not in self.metrics or not np.isfinite(values).all():
             return None
         mean = float(np.average(values, weights=weights))
@@ -69,9 +73,9 @@ def compared_metrics(
     """Compare the metrics that both have. ``groups`` has the patient of each example, if some have several."""
     names = [name for name, value in federated.metrics.items() if abs(value) <= _LARGEST]
     names = [name for name in names if abs(alone.metrics.get(name, math.inf)) <= _LARGEST]
-    if _has_few_errors(alone.outcomes, least, groups):  # the rates would tell the cells that its confusion matrix hides
-        names = [name for name in names if name not in _RATES]
-    names.sort(key=lambda name: not (name in _FIRST or is_loss(name)))
+    if _has_small_cell(alone.outcomes, least, groups):  # the rates would tell the cells that its confusion matrix hides
+        names = [name for name in names if name not in _CLASS_BY_RATE]
+    names.sort(key=lambda name: not (name in _MAIN_METRICS or is_loss(name)))  # main metrics and losses first
     compared = {}
     for name in names[:MAX_COMPARED_METRICS]:
         intervals = _intervals(name, federated, alone, groups) if _are_paired(federated, alone) else Intervals()
@@ -86,12 +90,14 @@ def compared_metrics(
     return compared
 
 
-def _has_few_errors(of: Outcomes, least: int, patients: Array | None) -> bool:
-    if of.y is None or of.classes != 2:
+def _has_small_cell(outcomes: Outcomes, least: int, patients: Array | None) -> bool:
+    """Return whether the confusion matrix of two classes may have a cell with some, but too few, patients."""
+    if outcomes.y is None or outcomes.classes != 2:
         return False
     if _are_unassigned(patients):
         return True
-    return any(0 < count < least for count in patients_by_code(2 * of.y + of.predicted, patients))
+    cells = 2 * outcomes.y + outcomes.predicted
+    return any(0 < count < least for count in patients_by_code(cells, patients))
 
 
 def _are_unassigned(patients: Array | None) -> bool:
@@ -99,6 +105,7 @@ def _are_unassigned(patients: Array | None) -> bool:
 
 
 def _are_paired(federated: Evaluated, alone: Evaluated) -> bool:
+    """Return whether both models seem to have seen the same examples in the same order."""
     one = federated.outcomes
     other = alone.outcomes
     return all(np.array_equal(getattr(one, name), getattr(other, name)) for name in ("y", "weights", "classes"))
@@ -108,8 +115,9 @@ def _intervals(name: str, federated: Evaluated, alone: Evaluated, groups: Array 
     one = federated.outcomes
     other = alone.outcomes
     if name == "auc" and one.scores is not None and other.scores is not None:
-        is_ours = groups is None and all(_has_auc(each) for each in (federated, alone))
-        return of_aucs(one.scores, other.scores, np.asarray(one.y == 1)) if is_ours else Intervals()
+        if groups is None and _has_auc(federated) and _has_auc(alone):  # the intervals assume independent examples
+            return of_aucs(one.scores, other.scores, np.asarray(one.y == 1))
+        return Intervals()
     first = federated.values(name)
     second = alone.values(name)
     if first is None or second is None or len(first) != len(second):
@@ -139,33 +147,38 @@ def _has_auc(model: Evaluated) -> bool:
     assert scores is not None
     negatives = np.sort(scores[~is_yes])
     positives = scores[is_yes]
+    # Of the pairs of a positive and a negative, this counts the rightly ordered ones twice and ties once.
     pairs = np.searchsorted(negatives, positives, "left").sum() + np.searchsorted(negatives, positives, "right").sum()
-    return math.isclose(pairs / max(2 * len(positives) * len(negatives), 1), model.metrics["auc"], abs_tol=1e-4)
+    auc = pairs / max(2 * len(positives) * len(negatives), 1)
+    return math.isclose(auc, model.metrics["auc"], abs_tol=1e-4)
 
 
 def _rounded(interval: Interval | None) -> Interval | None:
     if interval is None:
         return None
-    return (float(f"{interval[0]:.5g}"), float(f"{interval[1]:.5g}"))
+    low, high = interval
+    return (float(f"{low:.5g}"), float(f"{high:.5g}"))
 
 
 def confusions(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Confusions | None:
     """Return the matrices of two classifiers, without the cells of fewer than ``least`` patients."""
     classes = federated.outcomes.classes
-    if not (federated.is_classified and alone.is_classified and _are_paired(federated, alone)) or classes > MAX_CLASSES:
-        return None
-    if _are_unassigned(patients):
+    are_comparable = federated.is_classified and alone.is_classified and _are_paired(federated, alone)
+    if not are_comparable or classes > MAX_CLASSES or _are_unassigned(patients):
         return None
 
-    def matrix(of: Outcomes) -> list[list[int]]:
-        assert of.y is not None
-        cells = of.y * classes + of.predicted
+    def matrix(outcomes: Outcomes) -> list[list[int]]:
+        assert outcomes.y is not None
+        cells = outcomes.y * classes + outcomes.predicted
         counts = np.bincount(cells, minlength=classes**2)
-        counts[patients_by_code(cells, patients, classes**2) < least] = 0  # hidden with the zeros
+        counts[patients_by_code(cells, patients, classes**2) < least] = 0  # so small cells look like empty ones
         return [[int(count) for count in row] for row in counts.reshape(classes, classes)]
 
-    first, second = (coarsened(matrix(each.outcomes), least) for each in (federated, alone))
-    return Confusions(federated=first, alone=second, min_cell=least)
+    return Confusions(
+        federated=coarsened(matrix(federated.outcomes), least),
+        alone=coarsened(matrix(alone.outcomes), least),
+        min_cell=least,
+    )
 
 
 def rocs(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Rocs | None:
@@ -178,21 +191,25 @@ def rocs(federated: Evaluated, alone: Evaluated, least: int, patients: Array | N
     fewest = min(count_patients(is_yes, patients), count_patients(~is_yes, patients))
     if not (federated.is_classified and alone.is_classified) or fewest < least:
         return None
-    step = rows_for_patients(least, patients)
+    step = rows_for_patients(least, patients)  # so many examples always include enough patients
     return Rocs(federated=_roc(one.scores, is_yes, step), alone=_roc(other.scores, is_yes, step), min_cell=least)
 
 
 def _roc(scores: Array, is_yes: Array, least: int) -> Roc:
-    place = np.unique(-scores, return_inverse=True)[1]
-    no, yes = (np.bincount(place, flags).cumsum().astype(int).tolist() for flags in (~is_yes, is_yes))
-    corners = _corners(list(zip(no, yes, strict=True)), least)
-    return tuple((round(false / no[-1], 3), round(true / yes[-1], 3)) for false, true in corners)
+    """Return the false and true positive rates at thresholds that fall from the highest score."""
+    _, rank = np.unique(-scores, return_inverse=True)
+    false_positives = np.bincount(rank, ~is_yes).cumsum().astype(int).tolist()
+    true_positives = np.bincount(rank, is_yes).cumsum().astype(int).tolist()
+    num_no = false_positives[-1]
+    num_yes = true_positives[-1]
+    corners = _corners(list(zip(false_positives, true_positives, strict=True)), least)
+    return tuple((round(false / num_no, 3), round(true / num_yes, 3)) for false, true in corners)
 
 
 def _corners(counts: list[tuple[int, int]], least: int) -> Iterator[tuple[int, int]]:
     """Yield the numbers of no and yes above some thresholds, of which no two differ by a small count."""
 
-    def is_step(lower: tuple[int, int], upper: tuple[int, int]) -> bool:
+    def is_safe_step(lower: tuple[int, int], upper: tuple[int, int]) -> bool:
         return not any(0 < more - fewer < least for fewer, more in zip(lower, upper, strict=True))
 
     last = (0, 0)
@@ -200,7 +217,7 @@ def _corners(counts: list[tuple[int, int]], least: int) -> Iterator[tuple[int, i
     yield last
     for corner in counts[:-1]:
         is_far = (sum(corner) - sum(last)) * MAX_ROC_STEPS >= sum(end)
-        if is_far and is_step(last, corner) and is_step(corner, end):
+        if is_far and is_safe_step(last, corner) and is_safe_step(corner, end):
             last = corner
             yield corner
     yield end

@@ -21,6 +21,7 @@ MIN_FOR_AUC: Final = 10
 """Examples of each class."""
 
 _critical: Final = lru_cache(maxsize=256)(critical_value)
+"""The 97.5 % quantile of Student's t with some degrees of freedom; for ``None``, of the normal distribution."""
 
 
 class Intervals(NamedTuple):
@@ -37,11 +38,12 @@ def of_shares(first: Array, second: Array) -> Intervals:
 
     Wilson, JASA 22, 1927; for the difference, Bonett and Price, J. Educ. Behav. Stat. 37, 2012.
     """
-    size = len(first) + 2
+    size = len(first) + 2  # the method adds one example that only the first gets right, and one for the second
     gained = (int((first & ~second).sum()) + 1) / size
     lost = (int((second & ~first).sum()) + 1) / size
     error = math.sqrt((gained + lost - (gained - lost) ** 2) / size)
-    return Intervals(_wilson(first), _wilson(second), _around(gained - lost, _critical(None) * error, -1, 1))
+    difference = _around(gained - lost, _critical(None) * error, low=-1, high=1)
+    return Intervals(_wilson(first), _wilson(second), difference)
 
 
 def _wilson(hits: Array) -> Interval | None:
@@ -49,7 +51,7 @@ def _wilson(hits: Array) -> Interval | None:
     size = len(hits)
     count = int(hits.sum())
     margin = z * math.sqrt(count * (size - count) / size + z * z / 4)
-    return _around((count + z * z / 2) / (size + z * z), margin / (size + z * z), 0, 1)
+    return _around((count + z * z / 2) / (size + z * z), margin / (size + z * z), low=0, high=1)
 
 
 def of_means(first: Array, second: Array, weights: Array | None = None, groups: Array | None = None) -> Intervals:
@@ -59,23 +61,27 @@ def of_means(first: Array, second: Array, weights: Array | None = None, groups: 
     skewed, so an interval is extended on the side where that of Hall, J. R. Stat. Soc. B 54, 1992, reaches further.
     """
     weights = np.ones(len(first)) if weights is None else weights
-    place = np.arange(len(first)) if groups is None else np.unique(groups, return_inverse=True)[1]
-    sizes = np.bincount(place, weights)
-    count = len(sizes)
-    if count < MIN_FOR_MEANS:
+    if groups is None:
+        group_index = np.arange(len(first))
+    else:
+        _, group_index = np.unique(groups, return_inverse=True)
+    sizes = np.bincount(group_index, weights)
+    num_groups = len(sizes)
+    if num_groups < MIN_FOR_MEANS:
         return Intervals()
 
     def interval(values: Array, low: float = -math.inf) -> Interval | None:
-        sums = np.bincount(place, values * weights)
+        sums = np.bincount(group_index, values * weights)
         mean = float(sums.sum() / sizes.sum())
         residuals = sums - mean * sizes
         spread = math.sqrt(float(residuals @ residuals))
-        error = math.sqrt(count / (count - 1)) * spread / float(sizes.sum())
-        critical = _critical(count - 1)
+        error = math.sqrt(num_groups / (num_groups - 1)) * spread / float(sizes.sum())
+        critical = _critical(num_groups - 1)
         if _around(mean, critical * error, low, math.inf) is None:
             return None
         skew = float(((residuals / spread) ** 3).sum())
-        below, above = (max(critical, abs(_unskewed(side * critical, skew))) for side in (1, -1))
+        below = max(critical, abs(_unskewed(critical, skew)))
+        above = max(critical, abs(_unskewed(-critical, skew)))
         return max(mean - below * error, low), mean + above * error
 
     low = 0 if min(first.min(), second.min()) >= 0 else -math.inf
@@ -94,26 +100,34 @@ def of_aucs(first: Array, second: Array, is_yes: Array) -> Intervals:
 
     def interval(of_yes: Array, of_no: Array, low: float) -> Interval | None:
         error = math.sqrt(of_yes.var(ddof=1) / len(of_yes) + of_no.var(ddof=1) / len(of_no))
-        return _around(float(of_yes.mean()), _critical(None) * error, low, 1)
+        return _around(float(of_yes.mean()), _critical(None) * error, low, high=1)
 
-    yes, no = zip(*(_placements(scores[is_yes], scores[~is_yes]) for scores in (first, second)), strict=True)
+    first_yes, first_no = _placements(first[is_yes], first[~is_yes])
+    second_yes, second_no = _placements(second[is_yes], second[~is_yes])
     return Intervals(
-        interval(yes[0], no[0], 0), interval(yes[1], no[1], 0), interval(yes[0] - yes[1], no[0] - no[1], -1)
+        first=interval(first_yes, first_no, low=0),
+        second=interval(second_yes, second_no, low=0),
+        difference=interval(first_yes - second_yes, first_no - second_no, low=-1),
     )
 
 
 def _placements(yes: Array, no: Array) -> tuple[Array, Array]:
     """Return for each example the share of the other class that is rightly ordered with it; ties count half."""
 
-    def below(own: Array, others: Array) -> Array:
+    def share_below(scores: Array, others: Array) -> Array:
         ordered = np.sort(others)
-        return (np.searchsorted(ordered, own, "left") + np.searchsorted(ordered, own, "right")) / (2 * len(others))
+        num_lower = np.searchsorted(ordered, scores, "left")
+        num_lower_or_tied = np.searchsorted(ordered, scores, "right")
+        return (num_lower + num_lower_or_tied) / (2 * len(others))
 
-    return below(yes, no), 1 - below(no, yes)
+    return share_below(yes, no), 1 - share_below(no, yes)
 
 
 def _around(middle: float, margin: float, low: float, high: float) -> Interval | None:
-    """Return none without a width: examples that are all alike say nothing about the variance."""
+    """Return the interval of a margin on both sides, cut to ``low`` and ``high``.
+
+    There is none if the margin is huge, or about zero: examples that are all alike say nothing about the variance.
+    """
     if not 1e-12 * abs(middle) < margin < 1e90:
         return None
     return max(middle - margin, low), min(middle + margin, high)

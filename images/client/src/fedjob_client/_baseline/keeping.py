@@ -19,6 +19,7 @@ def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> No
     if folder is None:
         raise OSError("start the client with --state-dir")
     assert config.baseline is not None
+    builtin_model = None if config.trainer else config.model.name
     kept = KeptRound(
         job=config.job_name,
         job_uid=config.job_uid,
@@ -31,9 +32,10 @@ def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> No
         classes=_class_names(job, model),
         trains=config.traits.trains,
         has_examples=job.examples is not None,
-        generates_text=model_traits(None if config.trainer else config.model.name).generates_text,
+        generates_text=model_traits(builtin_model).generates_text,
     )
-    rounds_of(folder.parents[1], config.job_uid, config.index, job.keeper.settings.job_digest).store(kept)
+    state_dir = folder.parents[1]
+    rounds_of(state_dir, config.job_uid, config.index, job.keeper.settings.job_digest).store(kept)
 
 
 def _class_names(job: Loaded, model: LoadedModel) -> tuple[str, ...]:

@@ -32,9 +32,12 @@ class KeptRound(Answer):
     since: int | None
     """The round in which the client's state began. If it changes, the earlier state was lost."""
     goal: Goal | None
+    """The metric that decides the verdict, if the job names one."""
     classes: tuple[str, ...]
     trains: bool
+    """False for a regression, which the site fits alone only once."""
     has_examples: bool
+    """True for images and texts."""
     generates_text: bool
 
 
@@ -49,7 +52,7 @@ class KeptRounds:
         write_durably(self.folder / f"round-{kept.round}.json", [kept.model_dump_json(by_alias=True).encode()])
 
     def files(self) -> list[Path]:
-        """Return the files in the order of their rounds."""
+        """Return the files in the order of their rounds: shorter names first, so that 9 precedes 10."""
         return sorted(self.folder.glob("round-*.json"), key=lambda file: (len(file.name), file.name))
 
     def read(self) -> list[KeptRound]:
@@ -58,7 +61,10 @@ class KeptRounds:
 
 
 def rounds_of(state_dir: Path, job_uid: str, index: int, terms: str) -> KeptRounds:
-    """Return the place of a client. ``terms`` is a digest of its data, which a server must not mix under one id."""
+    """Return the files of a client.
+
+    ``terms`` is a digest of its trainer, data and privacy, so that a server cannot mix two jobs by reusing an id.
+    """
     return KeptRounds(state_dir / COMPARISONS / job_uid / f"{index}-{terms[:16]}")
 
 
@@ -75,17 +81,17 @@ def find(state_dir: Path, typed: str) -> KeptRounds:
     if typed in jobs:
         return jobs[typed]
     names = {uid: _read(rounds.files()[-1]).job for uid, rounds in jobs.items()}
-    matches = [uid for uid in jobs if names[uid] == typed] or [uid for uid in jobs if typed and uid.startswith(typed)]
+    matches = [uid for uid in jobs if names[uid] == typed]
+    if typed and not matches:
+        matches = [uid for uid in jobs if uid.startswith(typed)]
     if len(matches) == 1:
         return jobs[matches[0]]
     listed = shortened([f"{uid} ({names[uid]})" for uid in matches or jobs], 10)
     if matches:
         raise SettingsError(f"{quote(typed)} fits several jobs; give the start of one id: {listed}")
     needs = "a job with training.localBaseline and secure aggregation leaves one after its first evaluation"
-    raise SettingsError(
-        f"{state_dir} has no comparison of a job {quote(typed)}; "
-        + (f"it has those of {listed}" if jobs else f"{needs}; name the client's folder with --state-dir")
-    )
+    hint = f"it has those of {listed}" if jobs else f"{needs}; name the client's folder with --state-dir"
+    raise SettingsError(f"{state_dir} has no comparison of a job {quote(typed)}; {hint}")
 
 
 def _read(file: Path) -> KeptRound:

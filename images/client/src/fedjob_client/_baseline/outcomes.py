@@ -50,7 +50,7 @@ def with_outcomes(trainer: Trainer, params: Params, evaluate: Callable[[], Resul
     inner = inner_trainer(trainer)
     if is_torch_trainer(inner) and "forward" not in vars(inner):
         watcher = _ForwardWatcher(inner)
-        vars(inner)["forward"] = watcher
+        vars(inner)["forward"] = watcher  # hides the method of the class during this evaluation
         try:
             result = evaluate()
         finally:
@@ -72,14 +72,15 @@ def _declared(trainer: Any) -> Outcomes | None:
 
 
 def _predicted(trainer: Trainer, params: Params) -> Outcomes:
-    """Return the outcomes of our trainers whose ``predict`` keeps nothing."""
+    """Predict the held-out examples again, if the trainer is one of ours, whose ``predict`` changes no state."""
     inner = inner_trainer(trainer)
-    sklearn: Any = getattr(sys.modules.get("fedjob_client.sklearn"), "SklearnTrainer", ())  # without importing it
+    # If the adapter has not been imported, no trainer has its class, and nothing is an instance of ``()``.
+    sklearn_class: Any = getattr(sys.modules.get("fedjob_client.sklearn"), "SklearnTrainer", ())
     if isinstance(inner, BuiltinTrainer):
         preparation = current_preparation(trainer)
         data = inner.dataset
-        scale = preparation.scale if preparation else 1.0
-    elif isinstance(inner, sklearn) and type(inner).predict is sklearn.predict:
+        scale = preparation.scale if preparation else 1.0  # back to the label's own unit
+    elif isinstance(inner, sklearn_class) and type(inner).predict is sklearn_class.predict:
         data = inner.data
         scale = 1.0
     else:
@@ -87,7 +88,8 @@ def _predicted(trainer: Trainer, params: Params) -> Outcomes:
     test: Split = data.test
     parts = (np.asarray(test.x[begin : begin + EVALUATION_ROWS]) for begin in range(0, len(test), EVALUATION_ROWS))
     outputs = np.concatenate([trainer.predict(params, part) for part in parts]).astype(np.float64)
-    if outputs.ndim == 2 and test.y.dtype.kind == "i":
+    are_probabilities = outputs.ndim == 2 and test.y.dtype.kind == "i"
+    if are_probabilities:
         return _of_classes(np.log(np.maximum(outputs, 1e-300)), test.y)
     if outputs.shape != test.y.shape:
         return Outcomes()
@@ -136,11 +138,17 @@ class _ForwardWatcher:
         if self._trainer.task == "regression":
             errors = (outputs.reshape(targets.shape) - targets.cpu()) ** 2
             return (errors.reshape(len(errors), -1).mean(1).numpy(),)
-        if outputs.ndim != 2 or (targets is not None and (targets.ndim != 1 or targets.is_floating_point())):
+        if outputs.ndim != 2:
             return None
-        return outputs.log_softmax(-1).numpy(), np.empty(0, int) if targets is None else targets.cpu().numpy()
+        if targets is None:
+            return outputs.log_softmax(-1).numpy(), np.empty(0, int)
+        are_class_indices = targets.ndim == 1 and not targets.is_floating_point()
+        if not are_class_indices:
+            return None
+        return outputs.log_softmax(-1).numpy(), targets.cpu().numpy()
 
     def outcomes(self) -> Outcomes:
+        """Join the batches. The result is empty unless all of them were understood, and have the same shape."""
         parts = [part for part in self._parts if part is not None]
         if not parts or len(parts) < len(self._parts) or len({part[0].shape[1:] for part in parts}) > 1:
             return Outcomes()
@@ -149,7 +157,8 @@ class _ForwardWatcher:
             losses, accuracies, weights = columns
             return Outcomes(values={"loss": losses, "accuracy": accuracies}, weights=weights.astype(np.float64))
         if len(columns) == 1:
-            return Outcomes(values={"loss": columns[0]})
+            (squared_errors,) = columns
+            return Outcomes(values={"loss": squared_errors})
         log_probabilities, labels = columns
         if not len(labels) and hasattr(type(self._trainer), "_fedjob_held_out_labels"):
             labels = self._trainer._fedjob_held_out_labels()  # noqa: SLF001 - our own

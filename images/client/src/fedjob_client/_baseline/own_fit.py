@@ -19,12 +19,12 @@ from fedjob_protocol.strategies._newton import Newton
 
 MAX_STEPS: Final = 200
 NO_FIT: Final = "its own rows have no fit: "
-"""The reasons name no column, since the site may not have told its small groups."""
+"""The reasons after this name no column: that could reveal a small group of patients which the site has hidden."""
 
 
 def own_fit(trainer: TableTrainer, like: Params, ridge: float) -> LoneModel:
     """Return the fit in the shapes of ``like``. A column that is constant or follows from others is left out."""
-    y = trainer.prepared_rows().examples[1]
+    _, y = trainer.prepared_rows().examples
     preparation = trainer.preparation
     assert preparation is not None
     if preparation.design.outcome is Outcome.CLASSES and len(np.unique(y)) < 2:
@@ -32,9 +32,11 @@ def own_fit(trainer: TableTrainer, like: Params, ridge: float) -> LoneModel:
     newton = Newton(ridge=ridge, omit_inestimable=True)
     state = State(model={name: np.zeros(array.shape) for name, array in like.items()}, preparation=preparation)
     for _ in range(MAX_STEPS):
-        state = newton.update(state, Totals(trainer.derivatives(state.model), {0: 1}, 1))
+        totals = Totals(trainer.derivatives(state.model), weights={0: 1}, num_clients=1)
+        state = newton.update(state, totals)
         assert state.fit is not None
-        if state.fit.state is FitState.SEPARATED or any(at.reason == SEPARATED for at in state.fit.inestimable or ()):
+        has_separating_column = any(column.reason == SEPARATED for column in state.fit.inestimable or ())
+        if state.fit.state is FitState.SEPARATED or has_separating_column:
             remedy = "" if ridge else "; the strategy's parameter ridge gives one"
             return LoneModel(problem=f"{NO_FIT}some columns separate the outcomes{remedy}")
         if state.fit.state is FitState.COLLINEAR:

@@ -17,6 +17,7 @@ _HEAD: Final = (
 )
 _STROKES: Final = ('stroke="#17497a"', 'stroke="#b4500f" stroke-dasharray="7 3"')
 _SIDE: Final = 250
+"""The width and height of a plot's area, in pixels."""
 
 
 def as_html(comparison: Comparison) -> str:
@@ -33,11 +34,12 @@ def _parts(comparison: Comparison) -> Iterator[str]:
         lines = "".join([_row("th", head), *(_row("td", row) for row in rows)])
         yield f"<table><caption>{escape(title)}</caption>{lines}</table>"
     if len(comparison.history) > 1:
-        curves = [[(each.round, getattr(each, model)) for each in comparison.history] for model in MODELS]
+        curves = [[(point.round, getattr(point, model)) for point in comparison.history] for model in MODELS]
         yield "".join(_plot(curves, "Round", comparison.metric or ""))
     if comparison.roc:
         yield "".join(_plot([comparison.roc.federated, comparison.roc.alone], "1 - specificity", "Sensitivity"))
-    yield from (f"<p>{escape(line)}</p>" for line in comparison.caveats if comparison.metrics)
+    if comparison.metrics:
+        yield from (f"<p>{escape(line)}</p>" for line in comparison.caveats)
     yield f"<p>Federated model: {escape(comparison.digest)}</p></html>"
 
 
@@ -45,23 +47,25 @@ def _row(tag: str, cells: Sequence[str]) -> str:
     return "<tr>" + "".join(f"<{tag}>{escape(cell)}</{tag}>" for cell in cells) + "</tr>"
 
 
-def _plot(curves: Sequence[Sequence[tuple[float, float]]], across: str, upwards: str) -> Iterator[str]:
+def _plot(curves: Sequence[Sequence[tuple[float, float]]], x_label: str, y_label: str) -> Iterator[str]:
     """Draw a line for each model, between axes that span their points."""
     xs, ys = zip(*(point for curve in curves for point in curve), strict=True)
     left = min(xs)
     right = max(xs)
     low = min(ys)
     high = max(ys)
-    yield f'<svg width="360" height="330" viewBox="-80 -40 360 330" role="img" aria-label="{escape(upwards)}" '
+    yield f'<svg width="360" height="330" viewBox="-80 -40 360 330" role="img" aria-label="{escape(y_label)}" '
     yield f'font-size="12" text-anchor="middle"><path d="M0 0V{_SIDE}H{_SIDE}" fill="none" stroke="#16191d"/>'
-    for at, x, y in ((0, left, low), (_SIDE, right, high)):
-        yield f'<text x="{at}" y="{_SIDE + 16}">{x:g}</text>'
-        yield f'<text x="-6" y="{_SIDE + 4 - at}" text-anchor="end">{y:.4g}</text>'
-    yield f'<text x="{_SIDE / 2}" y="{_SIDE + 30}">{escape(across)}</text>'
-    yield f'<text transform="rotate(-90)" x="{-_SIDE / 2}" y="-30">{escape(upwards)}</text>'
-    for at, (model, stroke, curve) in enumerate(zip(MODELS, _STROKES, curves, strict=True)):
-        shares = (((x - left) / (right - left), (high - y) / (high - low or 1)) for x, y in curve)
+    for offset, x, y in ((0, left, low), (_SIDE, right, high)):
+        yield f'<text x="{offset}" y="{_SIDE + 16}">{x:g}</text>'
+        yield f'<text x="-6" y="{_SIDE + 4 - offset}" text-anchor="end">{y:.4g}</text>'
+    yield f'<text x="{_SIDE / 2}" y="{_SIDE + 30}">{escape(x_label)}</text>'
+    yield f'<text transform="rotate(-90)" x="{-_SIDE / 2}" y="-30">{escape(y_label)}</text>'
+    y_span = (high - low) or 1  # flat curves must not divide by zero
+    for index, (model, stroke, curve) in enumerate(zip(MODELS, _STROKES, curves, strict=True)):
+        legend_x = 120 * index
+        shares = (((x - left) / (right - left), (high - y) / y_span) for x, y in curve)  # SVG's y runs downwards
         points = " ".join(f"{_SIDE * x:.1f},{_SIDE * y:.1f}" for x, y in shares)
         yield f'<g fill="none" stroke-width="1.6" {stroke}><polyline points="{points}"/>'
-        yield f'<path d="M{120 * at} -20h26"/></g><text x="{120 * at + 32}" y="-16" text-anchor="start">{model}</text>'
+        yield f'<path d="M{legend_x} -20h26"/></g><text x="{legend_x + 32}" y="-16" text-anchor="start">{model}</text>'
     yield "</svg>"

@@ -4,6 +4,7 @@ With ``training.localBaseline`` and secure aggregation, each evaluation leaves a
 federated model with the one that the site has trained alone. ``fedjob-client compare`` turns these into a `Comparison`.
 """
 
+import math
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Self
 
@@ -48,10 +49,11 @@ class Comparison(Answer):
     def of(cls, rounds: Sequence[KeptRound]) -> Self:
         """Judge the last of some rounds."""
         last = rounds[-1]
-        has_restarted = len({each.since for each in rounds} - {None}) > 1
-        baseline = Baseline(problem=LOST) if has_restarted and last.baseline.metrics else last.baseline
+        state_beginnings = {kept.since for kept in rounds} - {None}
+        has_lost_state = len(state_beginnings) > 1
+        baseline = Baseline(problem=LOST) if has_lost_state and last.baseline.metrics else last.baseline
         finding, metric = verdict(baseline, last.goal, generates_text=last.generates_text)
-        count = len(baseline.confusion.alone) if baseline.confusion else 0
+        num_classes = len(baseline.confusion.alone) if baseline.confusion else 0
         warning = None
         if 0 < baseline.rounds < last.round:
             warning = (
@@ -65,12 +67,8 @@ class Comparison(Answer):
             metric=metric,
             rounds_alone=baseline.rounds or None,
             warning=warning,
-            classes=last.classes if len(last.classes) == count else tuple(map(str, range(count))),
-            history=tuple(
-                Point(round=each.round, federated=values.federated, alone=values.alone)
-                for each in rounds
-                if metric and last.trains and (values := each.baseline.metrics.get(metric))
-            ),
+            classes=last.classes if len(last.classes) == num_classes else tuple(map(str, range(num_classes))),
+            history=tuple(_learning_curve(rounds, metric)) if metric and last.trains else (),
             caveats=tuple(caveats("examples", has_examples=last.has_examples, trains=last.trains)),
         )
 
@@ -79,6 +77,12 @@ class Comparison(Answer):
         """The verdict in one line."""
         fewer = f", with only {self.rounds_alone} of them alone" if self.warning else ""
         return f"{self.verdict} ({self.metric or self.problem}) after round {self.round}{fewer}"
+
+
+def _learning_curve(rounds: Sequence[KeptRound], metric: str) -> Iterator[Point]:
+    for kept in rounds:
+        if values := kept.baseline.metrics.get(metric):
+            yield Point(round=kept.round, federated=values.federated, alone=values.alone)
 
 
 class TextTable(NamedTuple):
@@ -102,12 +106,14 @@ def figure_tables(comparison: Comparison) -> Iterator[TextTable]:
             for name, item in comparison.metrics.items()
         ]
         yield TextTable("Metrics, with 95 % intervals", [["metric", *MODELS, "federated - alone"], *rows])
-    if both := comparison.confusion:
-        note = f" (- is below {both.min_cell}; the others are rounded to its multiples)" if both.min_cell > 1 else ""
+    if matrices := comparison.confusion:
+        note = ""
+        if matrices.min_cell > 1:
+            note = f" (- is below {matrices.min_cell}; the others are rounded to its multiples)"
         for model in MODELS:
             rows = [
                 [name, *("-" if count is None else str(count) for count in row)]
-                for name, row in zip(comparison.classes, getattr(both, model), strict=True)
+                for name, row in zip(comparison.classes, getattr(matrices, model), strict=True)
             ]
             yield TextTable(f"Confusion matrix, {model}{note}", [["true \\ predicted", *comparison.classes], *rows])
 
@@ -115,25 +121,33 @@ def figure_tables(comparison: Comparison) -> Iterator[TextTable]:
 def curve_tables(comparison: Comparison) -> Iterator[TextTable]:
     """Yield the curves, for a place that cannot draw them."""
     if len(comparison.history) > 1:
-        points = comparison.history[:: len(comparison.history) // -MAX_SHOWN_ROUNDS][::-1]
-        rows = [[str(each.round), f"{each.federated:.4g}", f"{each.alone:.4g}"] for each in points]
+        stride = math.ceil(len(comparison.history) / MAX_SHOWN_ROUNDS)
+        points = reversed(comparison.history[::-stride])  # counted from the end, so that the last round is shown
+        rows = [[str(point.round), f"{point.federated:.4g}", f"{point.alone:.4g}"] for point in points]
         yield TextTable(f"Learning curves: {comparison.metric}", [["round", *MODELS], *rows])
-    for model in MODELS if comparison.roc else ():
-        rows = [[f"{false:.3f}", f"{true:.3f}"] for false, true in getattr(comparison.roc, model)]
-        yield TextTable(f"ROC curve, {model}", [["1 - specificity", "sensitivity"], *rows])
+    if comparison.roc:
+        for model in MODELS:
+            rows = [[f"{false:.3f}", f"{true:.3f}"] for false, true in getattr(comparison.roc, model)]
+            yield TextTable(f"ROC curve, {model}", [["1 - specificity", "sensitivity"], *rows])
 
 
 def as_lines(comparison: Comparison) -> Iterator[str]:
     """Yield everything for a terminal."""
     yield f"Job {comparison.job}, at {comparison.site}: {comparison.summary}"
-    yield from filter(None, [comparison.warning, f"Federated model: {comparison.digest}"])
+    if comparison.warning:
+        yield comparison.warning
+    yield f"Federated model: {comparison.digest}"
     for title, rows in (*figure_tables(comparison), *curve_tables(comparison)):
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         yield from ("", title)
         yield from ("  " + "  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
-    for line in comparison.caveats if comparison.metrics else ():
-        yield from ("", line)
+    if comparison.metrics:
+        for line in comparison.caveats:
+            yield from ("", line)
 
 
 def _ranged(value: float, interval: Interval | None) -> str:
-    return f"{value:.3g}" + (f" ({interval[0]:.3g} to {interval[1]:.3g})" if interval else "")
+    if not interval:
+        return f"{value:.3g}"
+    low, high = interval
+    return f"{value:.3g} ({low:.3g} to {high:.3g})"

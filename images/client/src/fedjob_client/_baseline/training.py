@@ -2,6 +2,9 @@
 
 With ``training.localBaseline``, `train_alone` follows each federated training. The *lone* model starts from the job's
 initial one and never sees another client's update, so it shows what the client would have achieved by itself.
+
+``job.call_alone`` runs a function without changing the federated state. Its ``step`` is (round, 0) for a
+training. ``base`` is the federated model from which round ``number`` starts.
 """
 
 import logging
@@ -36,7 +39,10 @@ from fedjob_protocol._numerics.seeds import init_seed
 from fedjob_protocol._packages import is_our_module
 
 WATCHED_ROUNDS: Final = 2
-"""A global that is only overwritten shows in the second round: in the first, both trainings give the same values."""
+"""The number of rounds in which the trainer's global variables are checked for changes.
+
+One is too few: in the first, both trainings start from the same model, and overwrite a variable with the same value.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -68,7 +74,7 @@ def train_alone(
     except (Cancelled, _SharedStateError):
         raise
     except (Exception, SystemExit) as error:
-        if not job.config.keeps_comparison:
+        if not job.config.keeps_comparison:  # otherwise it stays at the site, and the job must not learn of a failure
             raise
         failure = _failure(number, error)
         with suppress(DataError):  # the comparison then shows that rounds are missing
@@ -88,13 +94,13 @@ def _train_and_store(
     if before and before.problem:
         return
     config = TrainConfig(
-        **dict(task.config) | {"proximal_mu": 0.0},
+        **dict(task.config) | {"proximal_mu": 0.0},  # FedProx has no global model to stay close to here
         round=number,
         on_epoch=lambda *_: check_cancelled(),
         check_cancelled=check_cancelled,
     )
     try:
-        after = before or _first(job, base, task)
+        after = before or _initial_model(job, base, task)
         if after.problem is None:
             train = partial(_trained, after, config)
             after = job.call_alone(train, step=(number, 0), columns=task.columns, preparation=base.preparation)
@@ -112,7 +118,7 @@ def _failure(number: int, error: BaseException) -> LoneModel:
     return LoneModel(problem=f"its training alone {how} in round {number}; its log has the cause")
 
 
-def _first(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel:
+def _initial_model(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel:
     """Return the job's initial model. A client that begins in a later round creates it from the seed."""
     assert job.config.baseline is not None
     if base.round != 0 and job.config.baseline.has_origin:
@@ -120,7 +126,8 @@ def _first(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel:
     if base.round == 0 and job.config.trainer is None:
         return LoneModel(params=base.params)
 
-    def init(alone: Loaded) -> Params:  # also for the state that it leaves in the trainer
+    def init(alone: Loaded) -> Params:
+        """Call ``init`` even if the initial model is at hand, since a custom trainer may set up its state there."""
         params = checked_params(alone.trainer.init(init_seed(seed=job.config.seed)))
         return base.params if base.round == 0 else {name: np.array(array) for name, array in params.items()}
 
@@ -129,10 +136,11 @@ def _first(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel:
 
 def _trained(before: LoneModel, config: TrainConfig, alone: Loaded) -> LoneModel:
     with _unchanged_globals(alone, is_watched=before.rounds < WATCHED_ROUNDS):
+        # `lent` copies the arrays if the trainer might change them.
         update = trained(alone.trainer, lent(alone.trainer, before.params, "train"), config)
     config.check_cancelled()
     delta = delta_of(update, before.params)
-    del update
+    del update  # frees a model's worth of memory
     with np.errstate(over="ignore"):
         params = {name: np.asarray(array + delta.pop(name)) for name, array in before.params.items()}
     if not all(map(all_finite, params.values())):
@@ -142,7 +150,10 @@ def _trained(before: LoneModel, config: TrainConfig, alone: Loaded) -> LoneModel
 
 @contextmanager
 def _unchanged_globals(job: Loaded, *, is_watched: bool) -> Iterator[None]:
-    """Refuse a training that changes its modules. The federated one has come first, and filled their caches."""
+    """Refuse a training that changes global variables of the user's modules.
+
+    Caches raise no false alarm: the federated training has come first, and has filled them.
+    """
     modules = own_modules(job.config) if is_watched and job.config.trainer else []
     modules = [module for module in modules if not is_our_module(module.__name__)]
     before = digests_of(modules)

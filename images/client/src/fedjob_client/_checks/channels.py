@@ -2,6 +2,7 @@
 
 The list comes from the algorithm itself, run on this site's rows alone. A *channel* is one named array of the site's
 answer, and a *query* is a further question within a round.
+The *preparation* says how a table's columns become features; in a job, it follows from a survey of all sites.
 """
 
 import math
@@ -29,17 +30,19 @@ def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     """Yield the algorithm's name and the channels of its first round. Raises `ClientError` if it cannot ask."""
     name = config.site_algorithm.name
     preparation = None
-    title = f"{name}'s {'values' if config.traits.trains else 'sums over the rows'}"
-    if (table := table_of(trainer)) is not None:
+    content = "values" if config.traits.trains else "sums over the rows"
+    title = f"{name}'s {content}"
+    table = table_of(trainer)
+    if table is not None:
         _, preparation = survey_here({"this site": table})
         if preparation is None:
             yield f"{title}; their list depends on the tables of the other sites"
             return
     state = State(model=Tensors.of(checked_params(trainer.init(config.seed))), preparation=preparation)
     try:
-        channels = RoundStep(as_algorithm(load(config.site_algorithm)), state, {}).layout.channels
+        channels = RoundStep(as_algorithm(load(config.site_algorithm)), state, counted={}).layout.channels
     except AlgorithmError as error:
-        if preparation is None:
+        if preparation is None:  # without a table, the other sites cannot change the outcome
             raise SettingsError(str(error)) from error
         yield f"{title}; with this site's table alone, they cannot be listed: {error}"
         return
@@ -47,7 +50,8 @@ def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     yield from (f"  {key}: {_described(channel)}" for key, channel in channels.items())
     if config.traits.has_queries:
         yield from _query_lines(config, trainer, preparation)
-    if name not in STRATEGIES:
+    is_builtin = name in STRATEGIES
+    if not is_builtin:
         yield "  that is its own description of round 1; later rounds may ask for more, so read its code"
 
 

@@ -1,4 +1,8 @@
-"""``fedjob try`` for an algorithm with code for the sites: both halves of round 1, with one client."""
+"""Run round 1 of an algorithm that has code for the sites, for ``fedjob try``.
+
+One client answers, and the aggregator's part runs in the same process. *Queries* are the algorithm's further questions
+within the round.
+"""
 
 from typing import Any
 
@@ -17,9 +21,9 @@ from fedjob_protocol.training import TrainingConfig
 def first_round(
     config: ClientConfig, trainer: Trainer, preparation: Preparation | None, training: TrainingConfig
 ) -> dict[str, Any]:
-    """Take the round, and return the algorithm's name and the titles of its results. The user's exceptions pass."""
+    """Run the round, and return the algorithm's name and the titles of its results."""
     settings = config.site_algorithm
-    sizes = list[int]()
+    answer_sizes = list[int]()
     try:
         outcome = run_rounds(
             as_algorithm(load(settings)),
@@ -27,13 +31,13 @@ def first_round(
             preparation,
             rounds=1,
             training=training,
-            on_query=lambda query: sizes.append(count_of(query)),
+            on_query=lambda query: answer_sizes.append(count_of(query)),
         )
     except AlgorithmError as error:
-        if error.__cause__ is not None:
+        if error.__cause__ is not None:  # the user's code has raised, and its traceback should be shown
             raise
         raise SettingsError(f"{error} (`try` runs one client)") from None
-    if sizes:
-        answers = f"the answers have {sum(sizes)} integers, the largest {max(sizes)}"
-        print(f"queries: {len(sizes)} in round 1; {answers}")  # noqa: T201 - the output of the command
+    if answer_sizes:
+        answers = f"the answers have {sum(answer_sizes)} integers, the largest {max(answer_sizes)}"
+        print(f"queries: {len(answer_sizes)} in round 1; {answers}")  # noqa: T201 - the output of the command
     return {"name": settings.name, "results": [result.title for result in outcome.results]}

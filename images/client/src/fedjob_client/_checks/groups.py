@@ -1,7 +1,7 @@
 """Tell in `fedjob try` whether ``training.vectorize`` is possible, and whether it pays.
 
-With that setting, a process trains a *group* of its clients in one pass, in which each client is a *lane*. This module
-times some clients in both ways.
+With that setting, a *host*, a process with several clients, trains a *group* of them in one pass, in which each client
+is a *lane*. This module times some clients in both ways, from the initial model ``base``.
 """
 
 # ruff: noqa: T201 - a command that prints its results
@@ -29,16 +29,18 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 
 MAX_SECONDS: Final = 2.0
-"""Time for one pass over the clients. It has as many of them as took half of this, one by one."""
+"""The time limit of one pass. It trains as many clients as took half of this time one by one."""
 PASSES: Final = 3
-"""The first fills caches."""
+"""The fastest pass counts, since the first one also fills caches."""
 WORTHWHILE: Final = 1.25
+"""The least speed-up for which the setting is recommended."""
 
 
 def check_possible(job: Loaded) -> None:
     """Raise the error with which a client would refuse the settings of the training."""
     check_training(job)
-    if (training := job.config.training) and training.vectorize:
+    training = job.config.training
+    if training and training.vectorize:
         try_group(job, training)
 
 
@@ -47,8 +49,8 @@ def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None)
     assert host.training is not None
     is_set = bool(host.training.vectorize)
     try:
-        if kind := trainer_class(host):
-            check_class(kind)
+        if trainer_type := trainer_class(host):
+            check_class(trainer_type)
         with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
             count, alone, together = _Race(host, Path(folder), base, preparation).seconds()
     except Cancelled:
@@ -71,18 +73,19 @@ def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None)
 
 
 class _Race:
-    """Both ways on one host, each with the life cycle of its clients."""
+    """Times a host's clients one by one and in groups, including the loading and storing of their states."""
 
     def __init__(self, host: ClientConfig, folder: Path, base: Params, preparation: Preparation | None) -> None:
         assert host.training is not None
         self._clients = HostedClients(host, Settings(state_dir=folder))
         self._base = base
         self._training = host.training
-        self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)
+        self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)  # as the training of round 1
+        # An algorithm such as Scaffold corrects the gradients. An empty correction stands in for its own.
         self._correction: Params | None = {} if host.traits.needs_sgd else None
         self._group: Group | None = None
         self._indices = self._clients.indices
-        self._end = 0.0
+        self._deadline = 0.0
 
     def seconds(self) -> tuple[int, float, float]:
         """Return a number of clients, and their best times one by one and together. Raises `Cancelled` if too slow."""
@@ -93,7 +96,7 @@ class _Race:
 
     def _timed(self, train: Callable[[], None]) -> float:
         began = time.perf_counter()
-        self._end = began + MAX_SECONDS
+        self._deadline = began + MAX_SECONDS
         train()
         return time.perf_counter() - began
 
@@ -102,13 +105,14 @@ class _Race:
         return TrainConfig(**settings, round=1, check_cancelled=self._check_time, correction=self._correction)
 
     def _check_time(self) -> None:
-        if time.perf_counter() > self._end:
+        if time.perf_counter() > self._deadline:
             raise Cancelled("the measurement takes too long")
 
     def _choose_clients(self) -> None:
+        """Keep the clients that train within half of the time limit, but at least two."""
         for count, index in enumerate(self._indices, 1):
             self._call(index, self._train)
-            if count > 1 and time.perf_counter() > self._end - MAX_SECONDS / 2:
+            if count > 1 and time.perf_counter() > self._deadline - MAX_SECONDS / 2:
                 self._indices = self._indices[:count]
                 return
 
@@ -124,8 +128,10 @@ class _Race:
         self._group = None
         for index in self._indices:
             group, lane = self._call(index, self._lane)
-            lanes += [lane] if lane else []
-            if lanes and (len(lanes) == group.width or index == self._indices[-1]):
+            if lane:
+                lanes.append(lane)
+            is_last = index == self._indices[-1]
+            if lanes and (len(lanes) == group.width or is_last):
                 train_lanes(group, lanes)
                 lanes = []
 

@@ -20,7 +20,7 @@ class Outcome:
     """One client's training."""
 
     digest: str
-    """Of the update and its weight, or the type of the error."""
+    """The digest of the update and its weight, or the name of the error's type."""
     error: str | None = None
 
 
@@ -54,26 +54,26 @@ def judge(trainer: str, train_both: Callable[[bool], Sequence[Order]]) -> Verdic
         trainer: Its name in the manifest.
         train_both: Trains in both orders, each in a fresh process. Takes whether to watch the globals, which is slow.
     """
-    orders = train_both(False)
-    first = dict(next(iter(order.outcomes.items())) for order in orders)
-    second = dict(next(reversed(order.outcomes.items())) for order in orders)
-    for client, outcome in first.items():
+    orders = train_both(False)  # without watching the globals
+    as_first = dict(next(iter(order.outcomes.items())) for order in orders)
+    as_second = dict(next(reversed(order.outcomes.items())) for order in orders)
+    for client, outcome in as_first.items():
         if outcome.error:
             return unknown(f"client {client} failed: {outcome.error}")
-    affected = [client for client in first if first[client].digest != second[client].digest]
+    affected = [client for client in as_first if as_first[client].digest != as_second[client].digest]
     if not affected:
-        return Verdict("Separate", f"clients {min(first)} and {max(first)} give the same updates in both orders")
+        return Verdict("Separate", f"clients {min(as_first)} and {max(as_first)} give the same updates in both orders")
     changed: set[str] = set()
     for _ in range(REPEATS):
-        again = train_both(True)
+        again = train_both(True)  # watching the globals, to name those that change
         if _digests(again) != _digests(orders):
             return unknown(
                 "the same training gives different updates each time; draw all random numbers from config.seed"
             )
         changed.update(*(order.changed for order in again))
     client = affected[0]
-    (other,) = first.keys() - {client}
-    effect = f"fails with {second[client].error}" if second[client].error else "gives another update"
+    (other,) = as_first.keys() - {client}
+    effect = f"fails with {as_second[client].error}" if as_second[client].error else "gives another update"
     names = f" (changed: {shortened(sorted(changed), MAX_NAMED)})" if changed else ""
     return Verdict(
         "Leaks",

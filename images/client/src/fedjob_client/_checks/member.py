@@ -2,8 +2,8 @@
 
 ``fedjob-client check`` calls `disclosures` for a job that the policy permits. That prints the consent screen's list of
 what is sent, after the *site's values*: the summary that the survey would send before round 1, the sums that the
-algorithm asks for in a round, and the fingerprints. The rules on rows apply as in a real job, but the site's history of
-used rows does not change.
+algorithm asks for in a round, and the fingerprints. The rules on rows apply as in a real job, but a strict site's
+record of the rows that its jobs have used does not change. The argument ``state`` returns the state directory.
 """
 
 from collections.abc import Callable, Iterator
@@ -59,6 +59,7 @@ def site_values(
 ) -> list[str]:
     """Try a permitted job, and return the part of `disclosures` that needs the site's files; raise `ClientError`."""
     workload = trainer_part_of(config)
+    # A workload may replace this check with its own, before or after the job is loaded.
     if (lines := workload.check_unloaded(site, config, state)) is not None:
         return lines
 
@@ -76,14 +77,14 @@ def site_values(
             trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))  # raises if the held-out rows do not fit
         lines = list(_plain_lines(config, trainer, rehearse(trainer)))
     else:
-        noise = check_support(job)
+        noise = check_support(job)  # the settings of differential privacy, if the job has it
         lines = list(_private_lines(config, config.privacy, trainer))
         if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
             examples = announced_examples(trainer) or 0
             plan = manifest if isinstance(manifest, Plan) else read_plan(manifest)
-            demand = record_demand(config)
-            ledger = (demand, state()) if demand else None
-            lines += spending(plan, noise, examples, ledger)
+            budget_rule = record_demand(config)
+            site_budget = (budget_rule, state()) if budget_rule else None
+            lines += spending(plan, noise, examples, site_budget)
     return [*lines, *fingerprints]
 
 

@@ -1,4 +1,7 @@
-"""Measure the memory of a client, for the packing of a local run. Reads a `NeedQuestion`, and prints a `Need`.
+"""Measure the memory of a client, so that a local run knows how many clients fit on this machine and its GPUs.
+
+As a program, it reads a `NeedQuestion` and prints a `Need`. The *twin* is the second trainer of ``localBaseline``, and
+*ranks* are the processes of a client that trains on several GPUs.
 
 The trainer gets a temporary state folder, and only our own loop trains: a user's may write files or log to a tracker.
 """
@@ -42,31 +45,33 @@ def measure(question: NeedQuestion) -> Need:
     for name in question.libraries:
         importlib.import_module(name)
     config = question.config
-    _, shared = _private_bytes(os.getpid())
+    _, library_bytes = _private_bytes(os.getpid())  # not counted for each client
     with tempfile.TemporaryDirectory(prefix="fedjob-need-", ignore_cleanup_errors=True) as folder:
         loader = JobLoader(config, Settings(state_dir=Path(folder)))
         job = loader.load(config)
         job.call(config.index, _survey)
         trainer = job.inner
         model_bytes, has_stepped = _exercise(trainer, question.training, config.seed)
-        twin = None if job.load_twin is None else job.load_twin(None, None)
+        twin = None if job.load_twin is None else job.load_twin(None, None)  # for no particular columns or step
         if twin is not None:
             twin.call(config.index, _survey)
             _exercise(twin.inner, question.training, config.seed)
     gc.collect()
     ranks = sys.modules.get("fedjob_client.torch._ranks.processes")
     processes = [os.getpid(), *(ranks.processes().ids if ranks else ())]
-    peak, resting = (sum(each) - shared for each in zip(*map(_private_bytes, processes), strict=True))
-    held = MODELS_IN_TRANSFER * model_bytes
-    unseen = 0 if has_stepped else MODELS_IN_TRAINING * model_bytes
-    unseen *= 2 if twin else 1
-    alone = MODELS_ALONE * model_bytes if config.baseline else 0
+    peaks, present_sizes = zip(*map(_private_bytes, processes), strict=True)
+    peak = sum(peaks) - library_bytes
+    resting = sum(present_sizes) - library_bytes
+    in_transfer = MODELS_IN_TRANSFER * model_bytes
+    num_trainers = 2 if twin else 1
+    unmeasured = 0 if has_stepped else num_trainers * MODELS_IN_TRAINING * model_bytes
+    for_baseline = MODELS_ALONE * model_bytes if config.baseline else 0
     return Need(
-        peak_bytes=int(MARGIN * (max(peak, resting + unseen) + held + alone)),
-        resting_bytes=int(MARGIN * (resting + held)),
-        gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unseen),
+        peak_bytes=int(MARGIN * (max(peak, resting + unmeasured) + in_transfer + for_baseline)),
+        resting_bytes=int(MARGIN * (resting + in_transfer)),
+        gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unmeasured),
         gpus=len(processes),
-        is_spread=getattr(trainer, "_fedjob_is_placed_by_us", bool)(),
+        is_spread=hasattr(trainer, "_fedjob_is_placed_by_us") and trainer._fedjob_is_placed_by_us(),  # noqa: SLF001
         can_share=loader.hosting_problem is None,
     )
 
@@ -80,11 +85,11 @@ def _exercise(trainer: Any, training: TrainingConfig, seed: int) -> tuple[int, b
         return sum(array.nbytes for array in trainer.init(seed).values()), False
     params = module._arrays(trainer._fedjob_tensors())  # noqa: SLF001 - init would create a second module
     size = sum(array.nbytes for array in params.values())
-    batches = min(training.gradient_accumulation or 1, 2)
-    short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches}
+    batches_per_step = min(training.gradient_accumulation or 1, 2)
+    short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches_per_step}
     config = TrainConfig(**dict(training) | short, round=1)
     make_loader = trainer.make_loader
-    vars(trainer)["make_loader"] = lambda *arguments: islice(make_loader(*arguments), STEPS * batches)
+    vars(trainer)["make_loader"] = lambda *arguments: islice(make_loader(*arguments), STEPS * batches_per_step)
     with suppress(Exception):  # an own loop may need neither make_loader nor forward; other faults show in the job
         update = module.TorchTrainer.train_with(trainer, partial(module.TorchTrainer.fit, trainer), params, config)
         return size, update.num_examples > 0
@@ -95,20 +100,21 @@ def _private_bytes(process: int) -> tuple[int, int]:
     """Return the peak and the present memory of a process, without the files that it shares with others."""
     with suppress(OSError, KeyError):
         lines = Path(f"/proc/{process}/status").read_text(encoding="utf-8").splitlines()
-        sizes = {line.split(":")[0]: int(line.split()[1]) * 1024 for line in lines if line.endswith(" kB")}
-        return sizes["VmHWM"] - sizes["RssFile"], sizes["VmRSS"] - sizes["RssFile"]
+        entries = [line.split(":", 1) for line in lines if line.endswith(" kB")]  # such as "VmRSS:  5120 kB"
+        sizes = {name: int(value.removesuffix(" kB")) * 1024 for name, value in entries}
+        return sizes["VmHWM"] - sizes["RssFile"], sizes["VmRSS"] - sizes["RssFile"]  # HWM is the high-water mark
     # macOS tells only this process's peak, which then stands for each rank. On Windows the import fails.
     resource = importlib.import_module("resource")
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
     return peak, peak
 
 
-def _gpu_bytes(trainer: Any, unseen: int) -> int:
+def _gpu_bytes(trainer: Any, unmeasured: int) -> int:
     torch = sys.modules.get("torch")
     if torch is None or not torch.cuda.is_available() or getattr(trainer, "backend", "gpu") != "gpu":
         return 0
     reserved = max(map(torch.cuda.max_memory_reserved, range(torch.cuda.device_count())))
-    return CONTEXT_BYTES + int(MARGIN * max(reserved, unseen))
+    return CONTEXT_BYTES + int(MARGIN * max(reserved, unmeasured))
 
 
 def main() -> None:

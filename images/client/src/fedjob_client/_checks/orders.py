@@ -30,9 +30,9 @@ class UnfinishedError(ClientError):
 
 
 class Orders:
-    """Has some libraries imported in the background, so that the processes start at once when they are needed.
+    """Runs the trainings in fresh processes. It imports ``libraries`` in the background, so that these start at once.
 
-    They have another hash seed than the job, so that an update which depends on it shows.
+    The processes have another hash seed than the job, so that an update which depends on it shows.
     """
 
     def __init__(self, libraries: Sequence[str]) -> None:
@@ -49,7 +49,10 @@ class Orders:
                 self._context = multiprocessing.get_context("forkserver")
 
     def train_both(self, pair: "Pair", seconds: float, watches: bool) -> list[Order]:  # noqa: FBT001 - for `judge`
-        """Return the results of both orders, which run at the same time; or raise `UnfinishedError`."""
+        """Return the results of both orders, which run at the same time; or raise `UnfinishedError`.
+
+        With ``watches``, the results also name the global variables that have changed.
+        """
         with _hash_seed(self._hash_seed):
             orders = self._train(self._context, pair, (pair.clients, pair.clients[::-1]), seconds, watches=watches)
         self._firsts = dict(next(iter(order.outcomes.items())) for order in orders)
@@ -58,7 +61,8 @@ class Orders:
     def depends_on_hash_seed(self, pair: "Pair", client: int, digest: str, seconds: float) -> bool:
         """After `train_both`, return whether a client has another update with the job's hash seed.
 
-        ``digest`` is that of the trial. It may also differ because ``init`` came first, so a new process decides.
+        ``digest`` is that of the update which `fedjob try` has computed with the job's seed. A difference could also
+        come from its earlier call of ``init``, so a new process without that call decides.
         """
         if digest != self._firsts[client].digest:
             (order,) = self._train(multiprocessing.get_context("spawn"), pair, [(client,)], seconds, watches=False)
@@ -71,7 +75,7 @@ class Orders:
         deadline = time.monotonic() + seconds
         with ExitStack() as stack:
             try:
-                started = [self._start(context, stack, pair, each, watches) for each in orders]
+                started = [self._start(context, stack, pair, clients, watches) for clients in orders]
                 if not all(results.poll(max(deadline - time.monotonic(), 0)) for results in started):
                     raise UnfinishedError(f"two clients in one process did not finish within {seconds:.0f} s")
                 return [results.recv() for results in started]
@@ -102,7 +106,7 @@ def _work(sender: Connection, pair: "Pair", clients: tuple[int, ...], watches: b
     multiprocessing.set_start_method(None, force=True)  # the trainer's own workers start as in a client
     os.environ["PYTHONBREAKPOINT"] = "0"
     nothing = os.open(os.devnull, os.O_RDWR)
-    for stream in range(3):  # the trial has shown the trainer's output
+    for stream in range(3):  # standard input, output and error; `fedjob try` has shown the trainer's output once
         os.dup2(nothing, stream)
     sender.send(train_in_order(pair, clients, watches=watches))
 

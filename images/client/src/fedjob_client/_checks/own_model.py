@@ -1,6 +1,8 @@
 """Write a client's own model, for `fedjob model pull --client`. The command line reads no client's state itself.
 
-As a program, it reads a `OwnModelRequest` from standard input, and writes the file in its argument.
+With ``model.exclude``, each client keeps some tensors to itself, and its *own model* is the job's model plus these.
+
+As a program, it reads an `OwnModelRequest` from standard input, and writes the file in its argument.
 """
 
 import sys
@@ -20,6 +22,7 @@ class OwnModelRequest(Message):
     model_file: str
     exclude: tuple[str, ...]
     state: str
+    """The job's state folder, which has a folder for each client."""
     trained_round: int | None
 
 

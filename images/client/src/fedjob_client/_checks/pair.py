@@ -30,9 +30,10 @@ class Pair:
     """The work of two neighbouring clients."""
 
     config: ClientConfig
-    """Of their host."""
+    """The configuration of their host."""
     trainings: Mapping[int, TrainingConfig]
     base: Params
+    """The model from which both start."""
     preparation: Preparation | None
     folder: Path
     """For the clients' states; the caller removes it."""
@@ -49,10 +50,12 @@ def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Or
     modules = own_modules(pair.config) if watches else []
     before = digests_of(modules)
     outcomes = {}
+    first_training = (1, 0)  # round 1, before its evaluation
     for client in clients:
         try:
             work = partial(_digest, pair.base, pair.trainings[client])
-            outcomes[client] = Outcome(digest=host.call(client, work, step=(1, 0), preparation=pair.preparation))
+            digest = host.call(client, work, step=first_training, preparation=pair.preparation)
+            outcomes[client] = Outcome(digest=digest)
         except Exception as error:  # noqa: BLE001 - the trainer's own
             outcomes[client] = Outcome(digest=type(error).__name__, error=explained(error))
     changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]

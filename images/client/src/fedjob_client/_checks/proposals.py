@@ -2,6 +2,7 @@
 
 `fedjob init` writes them into its draft of a manifest. The reader has already guessed which column names the patient,
 which marks test rows, and which are personal. A guess is proposed only if the job gives that column no other use.
+A column's *key* is its normalised name.
 """
 
 from fedjob_client._datasets.reading.keys import name_key
@@ -18,38 +19,43 @@ def proposed_roles(site: SiteTable) -> dict[str, str]:
     """Return the keys of the columns that seem to be ``group`` and ``split``, by these names."""
     settings = site.settings
     table = site.train.table
-    if site.design.data_set:
+    has_images_or_texts = bool(site.design.data_set)
+    if has_images_or_texts:
         return _roles_of_examples(site)
     taken = {site.design.label, site.design.time, *map(name_key, (*settings.categorical, *settings.numeric))}
     taken |= site.data_use.named_columns()
     needs_group = settings.group is None and settings.user is None
-    needs_split = site.data_use.can_hold_out and settings.model_fields_set.isdisjoint({"held_out", "test_path"})
+    sets_test_rows = bool(settings.model_fields_set & {"held_out", "test_path"})
+    needs_split = site.data_use.can_hold_out and not sets_test_rows
     roles = {}
     if needs_group and table.likely_group and table.likely_group not in taken:
         roles["group"] = table.likely_group
     if needs_split and table.split_column and table.split_column not in taken:
         roles["split"] = table.split_column
-    if len(roles) == 2 and _parts_patients(site, roles["group"], roles["split"]):
-        del roles["group"]  # a split by time may mean that; the survey goes on warning of it
+    if "group" in roles and "split" in roles and _splits_a_patient(site, roles["group"], roles["split"]):
+        # The two contradict each other. A split by time may be intended, so it stays; the survey still warns.
+        del roles["group"]
     return roles
 
 
 def proposed_ignore(site: SiteTable) -> dict[str, str]:
-    """Return the content of each personal column by its key, unless the job names the column."""
+    """Return the kind of content of each personal column by its key, unless the job names the column."""
     named = site.data_use.named_columns()
     return {key: content for key, content in personal_columns(site).items() if key not in named}
 
 
 def _roles_of_examples(site: SiteTable) -> dict[str, str]:
-    """Propose ``group`` for pictures or texts, whose survey has the column of a split."""
+    """Propose only ``group`` for images or texts: their survey already reports the column of a split."""
     table = site.train.table
     key = table.likely_group
-    if key is None or key == site.design.label or site.config.parameters.keys() & {"group", "groupPattern", "user"}:
+    names_patients = bool(site.config.parameters.keys() & {"group", "groupPattern", "user"})
+    if key is None or key == site.design.label or names_patients:
         return {}
     return {"group": key}
 
 
-def _parts_patients(site: SiteTable, group: str, split: str) -> bool:
+def _splits_a_patient(site: SiteTable, group: str, split: str) -> bool:
+    """Return whether some patient has both training rows and held-out rows. It reads only these two columns."""
     try:
         table = read_table(path_of(site.config), site.settings, Wanted(only=frozenset()).with_roles(group, split))
     except DataError:  # only a job that names these columns has to report it

@@ -56,6 +56,7 @@ class Result(Message):
     preparation: Preparation | None
     fit: Fit | None = None
     census: StudyResult | None = None
+    """A study's counts of its rows, from its first round."""
     proposals: dict[str, dict[str, str]] = Field(default={})
     """By client group: the columns that seem to be its ``group`` and its ``split``."""
     personal: dict[str, str] = Field(default={})
@@ -83,9 +84,9 @@ def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Prep
     sites = _final_answers(trainers)
     first = next(iter(trainers.values()))
     survey, preparation = pool(sites, first.model_name)
-    if first.is_totalled and preparation is not None:
-        blanks, sums = zip(*(trainer.figures() for trainer in trainers.values()), strict=True)
-        totals, preparation = pool_totals(blanks[0], defaultdict(int, added(sums)), first.model_name)
+    if first.is_totalled and preparation is not None:  # a job would see only the total of the sites' figures
+        schemas, sums = zip(*(trainer.figures() for trainer in trainers.values()), strict=True)
+        totals, preparation = pool_totals(schemas[0], defaultdict(int, added(sums)), first.model_name)
         survey = survey.model_copy(update={"errors": totals.errors})
     if preparation is None:
         return survey, None
@@ -137,7 +138,8 @@ def rehearse(trainer: Trainer) -> SiteSummary | None:
         )
     survey, _ = survey_here({"this site": table})
     for error in survey.errors:
-        if error.startswith("column "):  # other sites may have the classes that this one lacks
+        is_about_a_column = error.startswith("column ")
+        if is_about_a_column:  # other errors may vanish in a job, such as for a class that only other sites have
             raise DataError(error)
     return summary
 
@@ -145,16 +147,17 @@ def rehearse(trainer: Trainer) -> SiteSummary | None:
 def run(request: Request) -> Result:
     """Survey the clients of a job."""
     groups = [config.group for config in request.clients]
-    sites = _ClientLoader()
+    loader = _ClientLoader()
     trainers = {}
     proposals = {}
     personal: dict[str, str] = {}
     for config in request.clients:
         name = config.group if groups.count(config.group) == 1 else config.name
         try:
-            trainer = sites.load(config.model_copy(update={"newton": config.newton or request.fits}))
+            trainer = loader.load(config.model_copy(update={"newton": config.newton or request.fits}))
         except ClientError as error:
-            if config.algorithm is None or str(config.data.path) in str(error):
+            names_its_file = str(config.data.path) in str(error)
+            if config.algorithm is None or names_its_file:
                 raise
             raise DataError(f"{name}: {error}") from error
         table = table_of(trainer)

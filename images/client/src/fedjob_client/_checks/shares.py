@@ -23,23 +23,25 @@ from fedjob_protocol._tables.summary import SURVEYED, TABLE
 
 def survey(request: SurveyRequest) -> Survey:
     """Count the training examples of every client by class. A divided data set is read only once."""
+    # By data set and partition: all labels, the number of classes, and the part that owns each example.
     divided: dict[str, tuple[Array, int | None, Array]] = {}
-    """Labels, number of classes and owners by data set and partition."""
     tables = _table_labels(request)
     shares: list[ClientShare] = []
     for client in request.clients:
         data = client.data
-        if data.name in SURVEYED:
-            labels, classes = tables[client.index]
+        if data.name in SURVEYED:  # a table, images or texts
+            labels, num_classes = tables[client.index]
         elif data.partition is None:
-            labels, classes = load_labels(data, seed=request.seed, index=client.index)
+            labels, num_classes = load_labels(data, seed=request.seed, index=client.index)
         else:
             key = data.model_dump_json(exclude={"partition": {"index"}})
             if key not in divided:
                 divided[key] = load_owners(data, seed=request.seed, index=client.index)
-            labels, classes, owner = divided[key]
+            labels, num_classes, owner = divided[key]
             labels = labels[owner == data.partition.index]
-        counts = None if classes is None else tuple(int(count) for count in np.bincount(labels, minlength=classes))
+        counts = None
+        if num_classes is not None:
+            counts = tuple(int(count) for count in np.bincount(labels, minlength=num_classes))
         shares.append(ClientShare(index=client.index, name=client.name, examples=len(labels), labels=counts))
     return Survey(clients=tuple(shares))
 
@@ -57,9 +59,9 @@ def _table_labels(request: SurveyRequest) -> dict[int, tuple[Array, int | None]]
     levels = in_order({level for site in sites.values() for level in site.train.outcome.levels})
     labels = {}
     for index, site in sites.items():
-        train, _ = site.used(column.key for column in usable(site))
+        train, _ = site.used(column.key for column in usable(site))  # the rows that a job with all columns would use
         classes = levels
-        if site.design.classes and not site.design.positive:
+        if site.design.classes and not site.design.positive:  # listed in the manifest, and not merged into yes and no
             classes = site.design.classes
         labels[index] = (coded(train.outcome, classes, train.numbers), len(classes) or None)
     return labels

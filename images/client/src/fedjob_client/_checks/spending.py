@@ -1,4 +1,8 @@
-"""Tell what a job with differential privacy for records would spend at a site, without charging it."""
+"""Tell what a job with differential privacy for records would spend at a site, for ``fedjob-client check``.
+
+There are two budgets: the job's ``maxEpsilon``, and the site's for all jobs on a data set, whose training steps it
+records in a *ledger*. The ledger is only read here.
+"""
 
 from bisect import bisect_right
 from collections.abc import Iterator
@@ -52,12 +56,14 @@ def spending(
     """
     training = plan.training or _Training()
     noise = settings.noise_multiplier
-    most = settings.max_epsilon
-    rate, steps = accountant.record_steps(examples, training.batch_size, training.epochs)
-    rounds = min(plan.rounds, accountant.trainings_within(rate, noise, steps, settings.delta, most))
+    max_epsilon = settings.max_epsilon
+    sampling_rate, steps_per_round = accountant.record_steps(examples, training.batch_size, training.epochs)
+    affordable_rounds = accountant.trainings_within(sampling_rate, noise, steps_per_round, settings.delta, max_epsilon)
+    rounds = min(plan.rounds, affordable_rounds)
     if not rounds:
-        raise BudgetSpentError(f"privacy.differential.maxEpsilon: one round would exceed {most:g}; use more noise")
-    epsilon = accountant.spent(rate, noise, rounds * steps, settings.delta)
+        problem = f"one round would exceed {max_epsilon:g}"
+        raise BudgetSpentError(f"privacy.differential.maxEpsilon: {problem}; use more noise")
+    epsilon = accountant.spent(sampling_rate, noise, rounds * steps_per_round, settings.delta)
     yield f"would spend: epsilon {epsilon:.4g} at delta {settings.delta:g} in {rounds} of {plan.rounds} rounds"
     if site is None:
         yield "  the site sets no limit across jobs; for one, add require.recordPrivacy to its policy"
@@ -66,13 +72,14 @@ def spending(
     ledger = data_ledger(state, demand.data)
     rule = demand.rule
 
-    def after(count: int) -> float:
-        return site_epsilon(ledger, rule.delta, {Step(rate, noise): count * steps})
+    def epsilon_after(num_rounds: int) -> float:
+        return site_epsilon(ledger, rule.delta, {Step(sampling_rate, noise): num_rounds * steps_per_round})
 
     with ledger.locked():
-        allowed = bisect_right(range(1, rounds + 1), rule.epsilon, key=after)
-    budget = f"epsilon {after(0):.4g} of {rule.epsilon:g} is spent"
-    if not allowed:
-        raise BudgetSpentError(f"require.recordPrivacy: {budget}, and one round would bring it to {after(1):.4g}")
-    end = f"the budget ends the job after {allowed} rounds" if allowed < rounds else "after the job"
-    yield f"  of the site's budget for {demand.data}, {budget}; {end}: {after(allowed):.4g}"
+        allowed_rounds = bisect_right(range(1, rounds + 1), rule.epsilon, key=epsilon_after)
+    budget = f"epsilon {epsilon_after(0):.4g} of {rule.epsilon:g} is spent"
+    if not allowed_rounds:
+        problem = f"one round would bring it to {epsilon_after(1):.4g}"
+        raise BudgetSpentError(f"require.recordPrivacy: {budget}, and {problem}")
+    end = f"the budget ends the job after {allowed_rounds} rounds" if allowed_rounds < rounds else "after the job"
+    yield f"  of the site's budget for {demand.data}, {budget}; {end}: {epsilon_after(allowed_rounds):.4g}"

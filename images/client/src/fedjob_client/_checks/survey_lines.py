@@ -23,7 +23,8 @@ _FLAGS: Final = {
 
 def summary_lines(summary: SiteSummary) -> Iterator[str]:
     """Yield indented lines for a whole summary: the numbers of rows, and then the columns."""
-    if summary.design.data_set:
+    has_images_or_texts = bool(summary.design.data_set)
+    if has_images_or_texts:
         unusable = f"{summary.unreadable or 0} that cannot be used"
     else:
         unusable = f"{summary.incomplete} dropped for gaps"

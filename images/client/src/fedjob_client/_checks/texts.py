@@ -14,8 +14,9 @@ from fedjob_client.errors import DataError
 
 def main() -> None:
     """Run the program."""
+    path, shown_name = sys.argv[1:3]
     try:
-        texts = texts_in(sys.argv[2], Path(sys.argv[1]).read_bytes(), json.load(sys.stdin))
+        texts = texts_in(shown_name, Path(path).read_bytes(), json.load(sys.stdin))
     except DataError as error:
         sys.exit(str(error))
     json.dump([*map(as_entry, texts)], sys.stdout)

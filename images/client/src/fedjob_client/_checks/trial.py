@@ -1,4 +1,8 @@
-"""``fedjob try``: call a trainer once in the terminal, with full tracebacks and working breakpoints."""
+"""``fedjob try``: call a trainer once in the terminal, with full tracebacks and working breakpoints.
+
+After that *trial*, it looks for a *leak*: state that the trainer passes from one client to the next on a *host*, a
+process with several clients. `Orders` trains two clients in both orders for that.
+"""
 
 import json
 import os
@@ -27,7 +31,7 @@ if TYPE_CHECKING:
 MISSING_MODULE: Final = 3
 """Exit code if a module that the trainer imports is not installed."""
 MAX_OPTIONAL_SECONDS: Final = 5.0
-"""Longest training after which a job without hosts is checked for leaks, which takes two more."""
+"""A job without hosts is checked for leaks only if a training is this short, since the check takes two more."""
 CHECK_SECONDS: Final = 120.0
 """Time for two clients in one process, on top of ten times that of the trial."""
 SET_ORDER: Final = (
@@ -39,7 +43,7 @@ SET_ORDER: Final = (
 def main() -> None:
     """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER FOLDER``.
 
-    Hyperparameters and options are the names of variables.
+    Hyperparameters and options are the names of environment variables that hold JSON.
     """
     log_to_stderr("warning")
     prepare_environment(os.environ)
@@ -65,7 +69,8 @@ def _read(training: str, options: str) -> tuple[TrainingConfig, TrialOptions]:
 def _import(trainer: str, folder: str) -> int:
     from fedjob_client.trainer import load_trainer  # noqa: PLC0415
 
-    for name, value in zip(VARIABLES, ("0", "clients-0", "clients"), strict=True):
+    first_client = ("0", "clients-0", "clients")  # index, name and group, which a trainer may read at its import
+    for name, value in zip(VARIABLES, first_client, strict=True):
         os.environ.setdefault(name, value)
     try:
         load_trainer(trainer, folder)
@@ -82,8 +87,11 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
     orders = Orders(check.libraries) if check else None
     trial = _run_steps(config, training, options)
     results = trial.results
-    if check and orders and trial.base and (warning := _check_leaks(orders, check, trial, began)):
-        results["warning"] = warning
+    has_trained = bool(trial.base)
+    if check and orders and has_trained:
+        warning = _check_leaks(orders, check, trial, began)
+        if warning:
+            results["warning"] = warning
     if "warning" in results:
         print(f"warning: {results['warning']}", file=sys.stderr)
     return results
@@ -93,16 +101,19 @@ def _check_leaks(orders: Orders, check: LeakCheck, trial: "Trial", began: float)
     """Add the verdict to the results, and return a warning if there is one."""
     results = trial.results
     warning = None
+    has_hosts = check.packing is not None
     if trial.hosting_problem:
         verdict = Verdict("Leaks", trial.hosting_problem)
-    elif check.packing is None and results["seconds"] > MAX_OPTIONAL_SECONDS:
+    elif not has_hosts and results["seconds"] > MAX_OPTIONAL_SECONDS:
         verdict = unknown("it takes two more trainings; set clientsPerPod above 1 to have it checked")
     else:
         verdict, warning = _compare(orders, check, trial, CHECK_SECONDS + 10 * (time.monotonic() - began))
     results["isolation"] = verdict.isolation
-    if verdict.isolation != "Leaks":
-        print(f"{'note' if verdict.isolation == 'Unknown' else 'isolation'}: {verdict.text}")
-    elif check.packing is not None:
+    if verdict.isolation == "Unknown":
+        print(f"note: {verdict.text}")
+    elif verdict.isolation == "Separate":
+        print(f"isolation: {verdict.text}")
+    elif has_hosts:
         sys.stdout.flush()
         sys.exit(f"fedjob: {verdict.text}; or set clientsPerPod: 1 ({check.packing})")
     else:
@@ -114,7 +125,7 @@ def _compare(orders: Orders, check: LeakCheck, trial: "Trial", seconds: float) -
     """Train in further processes; return the verdict on leaks, and a warning about the hash seed."""
     from fedjob_client._checks.pair import Pair  # noqa: PLC0415 - imports NumPy
 
-    trainings = dict(enumerate(check.trainings, check.host.index))
+    trainings = dict(enumerate(check.trainings, start=check.host.index))
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         pair = Pair(
             config=check.host, trainings=trainings, base=trial.base, preparation=trial.preparation, folder=Path(folder)

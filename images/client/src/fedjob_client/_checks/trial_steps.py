@@ -1,4 +1,9 @@
-"""The steps of ``fedjob try``: one client's initial model, training and evaluation, in the life cycle of a job."""
+"""The steps of ``fedjob try``: one client's initial model, training and evaluation, in the life cycle of a job.
+
+``job.call`` runs a function with the trainer's state and seeds for a ``step``: (0, 0) for the initial model ``base``,
+(r, 0) for the training of round r, and (r, 1) for its evaluation. The *preparation* says how a table's columns become
+features. A tensor's *fate* says whether it is federated. A *host* is a process with several clients.
+"""
 
 import re
 import tempfile
@@ -69,12 +74,13 @@ class Trial:
     preparation: Preparation | None
     update_digest: str
     hosting_problem: str | None
+    """The reason why this trainer's clients cannot share a process, if one is known."""
 
 
 def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> Trial:
     """Call the trainer, and print the result of each step."""
-    if noise := config.privacy.differential if config.privacy else None:
-        check_settings(config, noise.unit)
+    if config.privacy and config.privacy.differential:
+        check_settings(config, config.privacy.differential.unit)
     traits = config.traits
     index = config.index
     results: dict[str, Any] = {}
@@ -88,11 +94,11 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
             job.call(index, check_possible, preparation=preparation)
         if traits.trains:
             base, digest = _call_trainer(results, job, training, options)
-        elif traits.fits_regression:  # a plain training gives it a model to evaluate
+        elif traits.fits_regression:  # train with the default strategy instead, to have a model to evaluate
             plain = loader.load(config.model_copy(update=ClientConfig.naming(StrategySettings())))
-            plain.call(index, lambda _: None, preparation=preparation)
+            plain.call(index, lambda _: None, preparation=preparation)  # only applies the preparation
             base, digest = _call_trainer(results, plain, training, options)
-        if traits.has_site_code:  # it starts again from the initial model, so with the state before that
+        if traits.has_site_code:  # this creates the initial model again, so the state goes back to step (0, 0)
             work = partial(_try_algorithm, preparation, training)
             results["algorithm"] = job.call(index, work, step=(0, 0), preparation=preparation)
     hosting_problem = loader.hosting_problem
@@ -130,7 +136,8 @@ def _call_trainer(
         after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
         if problem := job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1)):
             _evaluate_as_evaluator(results, after, training, options, problem)
-    if warning := _check_restart(job, base, training, changed if results["seconds"] <= MAX_REPEATED_SECONDS else []):
+    is_quick_to_repeat = results["seconds"] <= MAX_REPEATED_SECONDS
+    if warning := _check_restart(job, base, training, changed_globals=changed if is_quick_to_repeat else []):
         results["warning"] = warning
     return base, _update_digest(delta, results["examples"])
 
@@ -151,25 +158,28 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_
         return call()
 
     is_stateful = isinstance(job.inner, Stateful)
-    if not (is_stateful or changed_globals) or job.keeper.problem or privacy_source():
+    if not is_stateful and not changed_globals:
+        return None
+    if job.keeper.problem or privacy_source():  # no stored state, or secret noise: a repetition would differ anyway
         return None
     preparation = job.preparation
     call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
     try:
-        first = call()
-        digest = restarted()
+        without_restart = call()
+        after_restart = restarted()
     except Exception:
         if is_stateful:
             raise
         return None  # the check for leaks explains a second training that fails
-    if first == digest:
+    if without_restart == after_restart:
         return None
-    if is_stateful and digest == restarted():  # otherwise no training is reproducible
+    if is_stateful and after_restart == restarted():  # otherwise no training is reproducible
         raise SettingsError(
             "state: a new trainer with the stored state_dict trains differently from the one that has run, so a "
             "restart would change the model; add all that a training changes, such as generators and schedulers"
         )
-    if not changed_globals or (job.config.privacy and job.config.privacy.differential):  # its generators are secret
+    has_secret_noise = bool(job.config.privacy and job.config.privacy.differential)
+    if not changed_globals or has_secret_noise:
         return None
     return (
         f"a training changes {shortened(changed_globals, MAX_LISTED)}, and gives another update when it is repeated; "
@@ -191,6 +201,7 @@ def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, jo
 
 
 def _survey(job: Loaded) -> Preparation | None:
+    """Derive the preparation from this client's data alone; ``None`` if they need none."""
     if job.table is None:
         return None
     if job.examples is not None:
@@ -207,14 +218,16 @@ def _init(results: dict[str, Any], job: Loaded) -> Params:
     base = checked_params(job.trainer.init(job.config.seed))
     if job.config.trainer:
         check_adapter(job.trainer)
-    if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
+    # Start from a given model, unless it is for a table: this one may have other features than all sites together.
+    if job.model is not None and job.model.preparation is None:
         base = fitted(job.trainer, job.model.params, base)
     results |= {"arrays": len(base), "values": sum(array.size for array in base.values())}
     print(f"init: {len(base)} arrays, {results['values']} values")
-    fates: dict[str, str] = getattr(job.trainer, "tensor_fates", dict)()
+    fates: dict[str, str] = getattr(job.trainer, "tensor_fates", dict)()  # empty for a trainer without that method
     for line in _fate_lines(fates):
         print(line)
-    results |= {"tensors": fates} if fates else {}
+    if fates:
+        results["tensors"] = fates
     return {name: array.copy() for name, array in base.items()}  # the trainer may reuse its arrays
 
 
@@ -223,6 +236,7 @@ def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job:
     began = time.perf_counter()
     params = {name: array.copy() for name, array in base.items()}
     config = TrainConfig(**dict(training), round=1)
+    # As in a job, the client watches the training for the classes and the base model that it uses.
     update, _ = job.meaning.observed(job.trainer, lambda: trained(trainer, params, config))
     seconds = time.perf_counter() - began
     delta = delta_of(update, base)
@@ -252,9 +266,10 @@ def _evaluate(
     try:
         _measure(results, params, training, "this client's own", job)
     except Exception as error:
+        needs_no_held_out = options.evaluator_has_data and not options.clients_evaluate
         if excuse := _excuse(error, options):
             print(f"evaluate: skipped, since {excuse}")
-        elif options.evaluator_has_data and not options.clients_evaluate and isinstance(error, DataError | OSError):
+        elif needs_no_held_out and isinstance(error, DataError | OSError):
             return one_line(error)
         else:
             raise

@@ -1,4 +1,7 @@
-"""The released routes of a host, whose names are also those of a single client's."""
+"""The names that earlier releases gave the routes of a *host*, a process with several clients.
+
+They need a module of their own, since a single client's routes had the same names.
+"""
 
 from fastapi import APIRouter
 

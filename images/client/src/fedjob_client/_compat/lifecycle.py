@@ -1,4 +1,7 @@
-"""Names of release 0.2.0, in which only hosts stored the state of trainers."""
+"""Names of release 0.2.0, for code that still imports them.
+
+In that release only *hosts*, processes with several clients, had a *keeper* store each trainer's state between rounds.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -21,6 +24,7 @@ class Keeper(StateKeeper):
     """The keeper of a host's client, which raises if the state cannot be stored."""
 
     def __init__(self, index: int, folder: Path | None, observations: TrainerProfile) -> None:
+        # With a folder for its state, the trainer is dropped from memory between calls.
         super().__init__(index, observations, StateSettings(folder=folder, is_dropped=folder is not None))
 
     @override

@@ -1,4 +1,4 @@
-"""The released names of classes and functions that have another name today."""
+"""Names that earlier releases had, for code that still imports them."""
 
 from fedjob_client._policy.policy import SitePolicy
 

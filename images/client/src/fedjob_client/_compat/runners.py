@@ -1,4 +1,9 @@
-"""The released runners and services, as views of `Steps`."""
+"""The runners and services of earlier releases, for code that still imports them.
+
+Those releases had a class for each kind of task. `Steps` runs all kinds, so these classes only forward to it. A *host*
+is a process with several clients, which take *turns* on its trainer's thread. A *party* masks its clients' *input* to a
+secure sum, and has a ``handshake`` for the keys. A *note* is a function that writes a line to the site's audit log.
+"""
 
 import asyncio
 import logging
@@ -70,10 +75,13 @@ class OneClient(Turns):
 
 
 class _View:
+    """An old interface on top of `Steps`."""
+
     _steps: Steps
 
     @classmethod
     def of(cls, steps: Steps) -> Self:
+        """Wrap existing steps. This skips the released constructor, which would create new ones."""
         view = cls.__new__(cls)
         view._steps = steps  # noqa: SLF001 - its own class
         return view
@@ -93,14 +101,17 @@ class _NotingTransfer:
         return getattr(self._transfer, name)
 
     async def upload(self, target: Destination, update: EncodedUpdate, *, seconds: float, about: Outgoing) -> None:
-        proof = [about.privacy] if about.privacy else []  # a note of release 0.1.0 takes none
-        self._note(about.task, about.round, None, update.size, *proof)
+        privacy_arguments = [about.privacy] if about.privacy else []  # a note of release 0.1.0 takes none
+        refusal = None
+        self._note(about.task, about.round, refusal, update.size, *privacy_arguments)
         await self._transfer.upload(target, update, seconds=seconds, about=about)
 
     async def report_failure(
         self, target: Destination, reason: Reason, message: str, *, about: Outgoing, **options: Any
     ) -> None:
-        self._note(about.task, about.round, about.failing(reason, message).refused, 0)
+        refusal = about.failing(reason, message).refused
+        sent_bytes = 0
+        self._note(about.task, about.round, refusal, sent_bytes)
         await self._transfer.report_failure(target, reason, message, about=about, **options)
 
 
@@ -141,7 +152,8 @@ class Evaluations(_Single):
     async def post(self, task: EvaluateTask, *, wait_seconds: float) -> EvaluationView:
         """Start an evaluation, or continue the current one."""
         view = await released.evaluation(self._steps, task, wait_seconds)
-        if self._note is not None and view.state is not EvaluationState.RUNNING and view != self._noted:
+        is_new_result = view.state is not EvaluationState.RUNNING and view != self._noted
+        if self._note is not None and is_new_result:
             self._noted = view
             refused = view.message if view.reason == Reason.REFUSED_BY_SITE else None
             self._note("evaluate", task.base.round, refused, len(view.model_dump_json()))
@@ -204,9 +216,9 @@ class SecureTraining(_View):
         deadline = now() + target.deadline_seconds
         send = self._steps.transfer.report_failure
         for client in clients:
-            own = target.model_copy(update={"failure_url": f"{target.failure_url}{client}"})
+            client_target = target.model_copy(update={"failure_url": f"{target.failure_url}{client}"})
             await until_deadline(
-                partial(send, own, failure.reason, failure.message[:MAX_MESSAGE], traceback=""), deadline
+                partial(send, client_target, failure.reason, failure.message[:MAX_MESSAGE], traceback=""), deadline
             )
 
 
@@ -238,7 +250,8 @@ class Host:
     def __init__(self, loaded: LoadedHost, session: aiohttp.ClientSession, recorder: MetricsRecorder) -> None:
         self.loaded = loaded
         self._service = Service(Settings(), loaded, session, recorder)
-        self.steps = steps = self._service.steps
+        steps = self._service.steps
+        self.steps = steps
         self.tasks = HostRunner.of(steps)
         self.check = steps.check
         self.count = partial(loaded.count, steps)
@@ -260,13 +273,13 @@ def service_attribute(service: Service, name: str) -> object:
     """Return a released attribute of a service."""
     match name:
         case "tasks":
-            return service.loaded and TaskRunner.of(service.steps)
+            return TaskRunner.of(service.steps) if service.loaded else None
         case "evaluations":
-            return service.loaded and Evaluations.of(service.steps)
+            return Evaluations.of(service.steps) if service.loaded else None
         case "secure":
-            return service.handshake and SecureService.of(service.steps)
+            return SecureService.of(service.steps) if service.handshake else None
         case "survey":
-            return lambda job, task: released.summary(service.steps, task)  # noqa: ARG005 - its own
+            return lambda job, task: released.summary(service.steps, task)  # noqa: ARG005 - the service knows its job
         case _:
             raise AttributeError(f"'Service' object has no attribute {name!r}")
 
@@ -277,7 +290,10 @@ create_host_app = create_app
 def refuse_plain(request: Request, *, is_survey: bool = False) -> None:
     """Refuse a task whose result is not masked, if the job has secure sums."""
     handshake = request.app.state.service.handshake
-    if handshake and (not is_survey or STATISTICS[Purpose.SURVEY].is_masked(handshake.job.config.privacy)):
+    if not handshake:
+        return
+    is_plain_survey = is_survey and not STATISTICS[Purpose.SURVEY].is_masked(handshake.job.config.privacy)
+    if not is_plain_survey:
         raise Refusal(ErrorCode.FORBIDDEN, "this job has secure aggregation, so its clients take no plain tasks")
 
 
@@ -316,7 +332,7 @@ def failed_evaluation(task: EvaluateTask, reason: Reason, message: str) -> Evalu
 
 
 async def until_deadline(send: Callable[..., Awaitable[Result]], deadline: float) -> Result:
-    """Repeat a request that may succeed later, until a time on the event loop's clock. It takes ``seconds``."""
+    """Repeat ``send(seconds=time_left)`` after errors that may pass, until a time on the event loop's clock."""
     now = asyncio.get_running_loop().time
     failures = 0
     while True:

@@ -1,4 +1,8 @@
-"""The routes by which operators of releases 0.1.0 and 0.2.0 ask for a step. Each translates to ``/v1/steps``."""
+"""The routes by which operators of releases 0.1.0 and 0.2.0 ask for a step. Each translates to ``/v1/steps``.
+
+A *step* is a round, or a *statistic*: the survey of tables, or an evaluation. Those releases had three routes for each:
+for a single client, for a *host* with several clients, and for a *party* of secure aggregation.
+"""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -69,6 +73,7 @@ def round_step(steps: Steps, number: int, task: TrainTask | InitTask) -> StepTas
 
 def statistic_step(steps: Steps, task: SurveyTask | EvaluateTask) -> StepTask:
     """Return the step of a released survey or evaluation."""
+    # The task of a single client has no list of clients, and only a party's has an attempt.
     asked = {
         "clients": getattr(task, "clients", [steps.config.index]),
         "masked_attempt": getattr(task, "attempt", None),
@@ -97,9 +102,8 @@ async def evaluations(steps: Steps, task: EvaluateTask, seconds: float) -> HostE
     """Evaluate at some clients."""
     answers = (await steps.answer(statistic_step(steps, task), seconds)).answers.items()
     failed = partial(EvaluationView, base=task.base, state=EvaluationState.FAILED)
-    return HostEvaluations(
-        clients={at: each.value or failed(reason=each.reason, message=each.message) for at, each in answers}
-    )
+    views = {client: reply.value or failed(reason=reply.reason, message=reply.message) for client, reply in answers}
+    return HostEvaluations(clients=views)
 
 
 async def evaluation(steps: Steps, task: EvaluateTask, seconds: float) -> EvaluationView:
@@ -111,17 +115,17 @@ async def evaluation(steps: Steps, task: EvaluateTask, seconds: float) -> Evalua
 async def summaries(steps: Steps, task: SurveyTask, seconds: float) -> Summaries:
     """Survey some clients."""
     answers = (await steps.answer(statistic_step(steps, task), seconds)).answers.items()
-    if any(each.message == NO_TABLE for _, each in answers):
+    if any(reply.message == NO_TABLE for _, reply in answers):
         raise Refusal(ErrorCode.NOT_FOUND, "this client has no table")
     view = partial(SurveyView, question=task.question)
-    return Summaries(
-        clients={at: view(summary=each.value, reason=each.reason, message=each.message) for at, each in answers}
-    )
+    views = {client: view(summary=reply.value, reason=reply.reason, message=reply.message) for client, reply in answers}
+    return Summaries(clients=views)
 
 
 async def summary(steps: Steps, task: SurveyTask, _seconds: float = 0.0) -> SurveyView:
     """Survey the only client."""
-    if view := (await summaries(steps, task, SURVEY_SECONDS)).clients.get(steps.config.index):
+    views = (await summaries(steps, task, SURVEY_SECONDS)).clients
+    if view := views.get(steps.config.index):
         return view
     raise Refusal(ErrorCode.UNAVAILABLE, "the survey was interrupted; ask again")
 
@@ -130,8 +134,9 @@ async def statement(steps: Steps, task: SecureSurveyTask | SecureEvaluateTask, s
     """Compute a party's input to a statistic."""
     step = statistic_step(steps, task)
     view = await steps.answer(step, seconds)
-    party = view.party if view.attempt == task.attempt else None
-    return party or PartyView(sum=step.sum_name, reason=view.reason, message=view.message)
+    if view.attempt == task.attempt and view.party:
+        return view.party
+    return PartyView(sum=step.sum_name, reason=view.reason, message=view.message)
 
 
 Endpoint = Callable[[Request], Awaitable[Response]]
@@ -156,7 +161,8 @@ def _statistic_route(
         task = await read_message(request, takes)
         return answer(await ask(request.app.state.service.steps, task, wait_seconds(request)))
 
-    description = described(ask.__annotations__["return"], takes=takes, parameters=[_WAIT])
+    response_type = ask.__annotations__["return"]
+    description = described(response_type, takes=takes, parameters=[_WAIT])
     return released_router.post(path, name=name, **description)(endpoint)
 
 

@@ -1,4 +1,7 @@
-"""Released functions for Newton's method, on top of the families."""
+"""Functions of earlier releases for Newton's method, for code that still imports them.
+
+They forward to the *families*, the classes for each kind of regression, and to the site's limits on disclosure.
+"""
 
 from collections.abc import Collection, Iterable
 
@@ -19,7 +22,7 @@ from fedjob_protocol._tables.preparation import Preparation
 def derivatives(train: Split, at: Array, preparation: Preparation) -> Params:
     """Return loss, score and information of the rows at some coefficients."""
     families: list[Family] = [CoxRegression(), LinearRegression(), LogisticRegression()]
-    (family,) = (each for each in families if each.traits.outcome is preparation.design.outcome)
+    (family,) = (candidate for candidate in families if candidate.traits.outcome is preparation.design.outcome)
     return {
         "rows": np.array(float(len(train))),
         **family.derivatives(np.asarray(train.x), train.y, at, preparation.class_weights),
@@ -32,5 +35,8 @@ def check_disclosure(
     """Refuse sums from which rows could be computed."""
     check_parameters(NEWTON, parameters)
     excess = f"{parameters} parameters are more than {limits.max_parameter_ratio:g} times this site's {rows} rows"
-    rules = [f"statistics.maxParameterRatio: {excess}; {REMEDY}"] * (parameters > limits.max_parameter_ratio * rows)
-    check_limits(rules, ((key, values, None) for key, values in columns), limits, small, "rows")
+    broken_rules = []
+    if parameters > limits.max_parameter_ratio * rows:
+        broken_rules.append(f"statistics.maxParameterRatio: {excess}; {REMEDY}")
+    without_patients = ((key, values, None) for key, values in columns)
+    check_limits(broken_rules, without_patients, limits, small, "rows")

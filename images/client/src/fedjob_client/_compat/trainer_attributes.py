@@ -1,4 +1,8 @@
-"""Read states of releases up to 0.3.0, in which the private attributes of our trainers began with one underscore."""
+"""Read states of releases up to 0.3.0, in which the private attributes of our trainers began with one underscore.
+
+A client stores its trainer's attributes between rounds, as a `Kept`. When it restores them after an upgrade, these
+functions rename them, such as ``_model`` to ``_BuiltinTrainer__model``.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import fields, replace
@@ -35,8 +39,8 @@ def renamed_since(kept: Kept, trainer: Any) -> Mapping[str, str]:
     """Return the current names for a trainer's stored state; none if the state has them already."""
     current_names = _current_names(trainer.__class__)
     # `Kept.shared` names the objects that the constructor created when the state was stored.
-    is_released = any(name in kept.shared and name not in vars(trainer) for name in current_names)
-    return current_names if is_released else {}
+    has_old_names = any(name in kept.shared and name not in vars(trainer) for name in current_names)
+    return current_names if has_old_names else {}
 
 
 def with_current_names(kept: Kept, current_names: Mapping[str, str]) -> Kept:

@@ -3,6 +3,7 @@
 The trainer of the built-in models calls `choose_training` when it is created. Regressions need Numba's CUDA support,
 and networks need PyTorch; either is first compared with the CPU on a few examples. After any problem, ``GPU`` fails,
 and ``Auto`` uses the CPU and keeps the reason. A *link* is the name of a regression's kernel.
+*Simple* trainings are those of a client without a job, and an *ordinal* is the index of a GPU.
 """
 
 import importlib.util
@@ -55,12 +56,14 @@ def check_gpu() -> None:
         return
     ask_driver()
     if importlib.util.find_spec(PACKAGE) is None:
-        python = "use Python {}.{} or older, ".format(*NEWEST_PYTHON) if sys.version_info[:2] > NEWEST_PYTHON else ""
+        python = ""
+        if sys.version_info[:2] > NEWEST_PYTHON:
+            python = "use Python {}.{} or older, ".format(*NEWEST_PYTHON)
         raise GpuUnavailableError(
             f"there is a GPU, but numba-cuda is not installed: {python}add the extra [cuda] "
             "(beside PyTorch for CUDA 13: [cuda13]), or use the image client-cuda or client-torch"
         )
-    if not hasattr(np, "row_stack"):  # which its compiler refers to
+    if not hasattr(np, "row_stack"):  # numba-cuda's compiler needs this function, which newer NumPy lacks
         raise GpuUnavailableError(f"numba-cuda does not work with NumPy {np.__version__}: pip install 'numpy<2.5'")
     with suppress(metadata.PackageNotFoundError):
         check_driver_for("numba-cuda", metadata.version("cuda-bindings"))
@@ -98,7 +101,7 @@ def expected_problem(model: Model | None) -> str | None:
         if isinstance(model, NETWORKS):
             check_gpu_for_networks()
         elif model is not None:
-            _link_of(model)
+            _link_of(model)  # raises if the model has no kernel
             check_gpu()
             return _kernel_problem()
         elif not is_simulated():
@@ -120,7 +123,8 @@ def _kernel_problem() -> str | None:
 
 def gpu_training(device: Device, model: Model, train: Split, classes: int | None) -> TrainOnGpu | None:
     """Return the training of `choose_training`."""
-    return choose_training(device, model, train, classes)[0]
+    training, _ = choose_training(device, model, train, classes)
+    return training
 
 
 def choose_training(
@@ -178,7 +182,7 @@ def _network(model: Model, train: Split, *, is_checked: bool = False) -> TrainOn
     from fedjob_client._cuda.networks import GpuNetwork  # noqa: PLC0415 - imports PyTorch
 
     ordinal = own_ordinal()
-    with _trying():
+    with _errors_as_unavailable():
         network = GpuNetwork(model, train, device=f"{NETWORKS_DEVICE}:{ordinal}" if ordinal else NETWORKS_DEVICE)
         if not is_checked:
             network.try_out()
@@ -186,22 +190,23 @@ def _network(model: Model, train: Split, *, is_checked: bool = False) -> TrainOn
 
 
 def _regression(model: Model, train: Split, classes: int | None, *, is_checked: bool = False) -> TrainOnGpu:
-    scores = 1
+    scores_per_example = 1
     if isinstance(model, SoftmaxRegression) and classes:
-        scores = classes
+        scores_per_example = classes
     link = _link_of(model)
     if not is_checked:
         check_gpu()
-    with _trying():  # Numba takes half a second to import, and fails if CUDA's packages do not fit together
+    # Imported here, since Numba takes half a second, and fails if CUDA's packages do not fit together.
+    with _errors_as_unavailable():
         from fedjob_client._cuda.gradient import GpuGradient, try_out  # noqa: PLC0415
         from fedjob_client._cuda.kernels import shape_of  # noqa: PLC0415
 
-    shape = shape_of(train.x.shape[1], scores)
+    shape = shape_of(train.x.shape[1], scores_per_example)
     ordinal = own_ordinal()
     with _on_gpu(ordinal):
         gradient = GpuGradient(link, train, shape)
         if not is_checked:
-            with _trying():
+            with _errors_as_unavailable():
                 try_out(link, model, shape)
 
     def training(params: Params, config: TrainConfig, validate: Validate | None) -> tuple[Params, Metrics]:
@@ -213,12 +218,14 @@ def _regression(model: Model, train: Split, classes: int | None, *, is_checked: 
 
 def _on_gpu(ordinal: int) -> AbstractContextManager[Any]:
     """Select Numba's GPU for a block. Each thread starts with the first, and a trainer is created in another thread."""
-    gpu: AbstractContextManager[Any] = importlib.import_module("numba.cuda").gpus[ordinal] if ordinal else nullcontext()
+    if not ordinal:
+        return nullcontext()
+    gpu: AbstractContextManager[Any] = importlib.import_module("numba.cuda").gpus[ordinal]
     return gpu
 
 
 @contextmanager
-def _trying() -> Iterator[None]:
+def _errors_as_unavailable() -> Iterator[None]:
     """Convert every error of a first use of the GPU to `GpuUnavailableError`."""
     try:
         yield

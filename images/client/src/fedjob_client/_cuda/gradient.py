@@ -3,6 +3,9 @@
 Examples are copied through page-locked memory on a separate stream, so that conversion to float32, copies and kernels
 overlap.
 
+A *piece* is the examples of one copy, and a *tile* those that one block of threads sums. A *narrow* model has one score
+and few features. The *link* names the kind of regression.
+
 **Bound.** With u = 2⁻²⁴, n examples, d features and r the examples that a thread sums in float32 (at most 64 with one
 score and up to 32 features, else the threads of a block, at most 128), each component differs from the exact gradient
 of the mean loss by at most ``K · u · 1/n · Σ |x_ij| m_i`` with ``K = d + r + 16``. There m_i bounds the terms of an
@@ -13,6 +16,7 @@ Optimizers run on the CPU; a step copies the parameters to the GPU, and the grad
 """
 
 import itertools
+import math
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -36,7 +40,7 @@ from fedjob_client.trainer import Array, Params
 PIECE_BYTES: Final = 32 * 2**20
 """Memory for the examples that are copied at a time: enough for the full speed of the bus."""
 SMALL_OUTPUTS: Final = 64
-"""With at most this many outputs, tiles are added by few blocks of many lanes."""
+"""With at most this many outputs, more threads, or *lanes*, share the tiles of each output."""
 
 
 class _Memory:
@@ -83,7 +87,8 @@ class Buffers:
         self._stages = itertools.cycle(stages)
         if not is_streamed:
             for begin in range(0, len(split), self._piece):
-                self._fill(self._buffers[0], begin, slice(begin, min(begin + self._piece, len(split))))
+                piece = slice(begin, min(begin + self._piece, len(split)))
+                self._fill(self._buffers[0], begin, piece)
             self._copy.synchronize()
             self._stages = itertools.cycle(())  # frees the page-locked memory
 
@@ -100,14 +105,14 @@ class Buffers:
             if rows is not None:
                 self._send_order(rows)
             self._launch(self._buffers[0], slice(0, count), tile_rows, gathers=rows is not None)
-        self._add_tiles(-(-count // tile_rows))
+        self._add_tiles(math.ceil(count / tile_rows))
         self._totals.copy_to_host(self._totals_staged, stream=self._compute)
         self._compute.synchronize()
         return self._totals_staged
 
     def _stream(self, rows: Array | None, count: int, tile_rows: int) -> None:
         """Copy and use the examples part by part."""
-        step = max(self._piece // tile_rows, 1) * tile_rows  # few examples are one piece
+        step = max(self._piece // tile_rows, 1) * tile_rows  # whole tiles, and at least one
         for begin, buffer in zip(range(0, count, step), itertools.cycle(self._buffers), strict=False):
             part = slice(begin, min(begin + step, count))
             self._fill(buffer, 0, part if rows is None else rows[part])
@@ -116,10 +121,12 @@ class Buffers:
             buffer.used.record(self._compute)
 
     def _launch(self, buffer: _Memory, part: slice, tile_rows: int, *, gathers: bool) -> None:
-        """Sum the tiles of some examples, which are in the buffer one after the other, or gathered by the order."""
+        """Sum the tiles of some examples. With ``gathers``, they are the rows of `_send_order`, else consecutive."""
         count = part.stop - part.start
         kernel = gradient_kernel(self._link, self._shape, gathers=gathers)
-        kernel[-(-count // tile_rows), self._shape.threads, self._compute](
+        num_tiles = math.ceil(count / tile_rows)
+        first_tile = part.start // tile_rows
+        kernel[num_tiles, self._shape.threads, self._compute](
             buffer.examples,
             buffer.labels,
             self._order,
@@ -127,17 +134,24 @@ class Buffers:
             self._partials,
             count,
             tile_rows,
-            part.start // tile_rows,
+            first_tile,
         )
 
     def _add_tiles(self, tiles: int) -> None:
         outputs = self._shape.outputs
-        width, lanes = (16, 64) if outputs <= SMALL_OUTPUTS else (32, 8)
-        if self._shape.threads < 32:  # threads are slow in the simulator
+        if outputs <= SMALL_OUTPUTS:
+            width = 16  # outputs per block
+            lanes = 64
+        else:
+            width = 32
+            lanes = 8
+        is_simulated = self._shape.threads < 32
+        if is_simulated:  # its threads are slow
             width = min(width, outputs, 8)
             lanes = 2
         reduce = reduction_kernel(width, lanes)
-        reduce[-(-outputs // width), (width, lanes), self._compute](self._partials, tiles, self._totals)
+        num_blocks = math.ceil(outputs / width)
+        reduce[num_blocks, (width, lanes), self._compute](self._partials, tiles, self._totals)
 
     def _send_order(self, rows: Array) -> None:
         """Copy row numbers to the device. The memory is reused, and grows with the largest batch."""
@@ -175,7 +189,8 @@ class Buffers:
 
 def piece_rows(shape: Shape, examples: int) -> int:
     """Return the number of examples to copy at a time: at least a tile."""
-    rows = max(PIECE_BYTES // (4 * (shape.features + 1)), rows_per_tile(shape, examples))
+    row_bytes = 4 * (shape.features + 1)  # features and label
+    rows = max(PIECE_BYTES // row_bytes, rows_per_tile(shape, examples))
     return min(rows, examples)
 
 
@@ -221,12 +236,12 @@ class GpuGradient:
         """
         totals = self._totals(params, rows)
         count = len(self._split) if rows is None else len(rows)
-        factor = 2.0 if self._link == "linear" else 1.0
+        factor = 2.0 if self._link == "linear" else 1.0  # the kernel leaves out the 2 in the derivative of e²
         gradient = totals[:-METRICS].reshape(self._shape.features + 1, self._shape.classes) * (factor / count)
         out["w"][...] = gradient[:-1].reshape(out["w"].shape)
         out["b"][...] = gradient[-1]
-        right = totals[-1]
-        return Sums(float(totals[-2]), int(right) if np.isfinite(right) else 0)
+        loss, correct = totals[-METRICS:]
+        return Sums(float(loss), int(correct) if np.isfinite(correct) else 0)
 
     def _totals(self, params: Params, rows: Array | None) -> Array:
         while True:
@@ -239,7 +254,7 @@ class GpuGradient:
             except GpuOutOfMemoryError as error:
                 if self._is_streamed:
                     piece = piece_rows(self._shape, len(self._split))
-                    needed = piece * (self._shape.features + 1) * 4 * 2
+                    needed = piece * (self._shape.features + 1) * 4 * 2  # float32, in two buffers
                     raise GpuOutOfMemoryError(
                         f"the GPU has no memory for {piece} examples at a time ({needed} bytes in addition to the "
                         "kernels); use a GPU that no other program uses, or fewer features"
@@ -263,11 +278,12 @@ def try_out(link: str, model: Model, shape: Shape) -> None:
     Raises:
         GpuUnavailableError: The gradients differ.
     """
-    x = np.arange(TRIED_EXAMPLES * shape.features).reshape(TRIED_EXAMPLES, -1) % 7 - 3
+    x = np.arange(TRIED_EXAMPLES * shape.features).reshape(TRIED_EXAMPLES, -1) % 7 - 3  # whole numbers from -3 to 3
     tried = Split(x=x.astype(model.dtype), y=np.arange(TRIED_EXAMPLES) % max(shape.classes, 2))
     size = (shape.features, shape.classes) if link == "softmax" else (shape.features,)
     params = {"w": np.zeros(size, model.dtype), "b": np.zeros(shape.classes, model.dtype)}
-    on_gpu, expected = ({name: np.empty_like(array) for name, array in params.items()} for _ in range(2))
+    on_gpu = {name: np.empty_like(array) for name, array in params.items()}
+    expected = {name: np.empty_like(array) for name, array in params.items()}
     sums = GpuGradient(link, tried, shape)(params, on_gpu)
     reference = model.gradient(params, tried.x, tried.y, expected)
     agree = all(np.allclose(on_gpu[name], expected[name], rtol=CLOSE, atol=CLOSE) for name in params)

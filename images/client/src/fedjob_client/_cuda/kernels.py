@@ -1,7 +1,9 @@
 """CUDA kernels of the regressions.
 
-`_models.linear`, ``logistic`` and ``softmax`` are the reference. The functions with these names replace an
-example's scores by the derivatives, and return the loss and whether the answer was correct (1 or 0).
+`_models.linear`, ``logistic`` and ``softmax`` are the reference. The functions with these names, the *links*, replace
+an example's scores by the derivatives, and return the loss and whether the answer was correct (1 or 0). A *narrow*
+kernel serves models with one score and few features, and a *wide* one all others. A kernel that *gathers* reads the
+rows of a batch by their numbers.
 
 The examples are cut into *tiles*. Each block sums one tile in its shared memory and writes the sums to its own row;
 `reduction_kernel` adds the rows in a fixed order, without atomics. Tiles depend only on the numbers of examples,
@@ -108,19 +110,20 @@ def shape_of(features: int, classes: int, *, threads: int | None = None) -> Shap
 
 def rows_per_tile(shape: Shape, examples: int) -> int:
     """Return the number of examples in each tile but the last: whole steps of a block."""
-    steps = -(-examples // shape.threads)  # a block processes one example per thread in each step
+    steps = math.ceil(examples / shape.threads)  # a block processes one example per thread in each step
     if shape.is_narrow:
-        steps_per_tile = min(-(-steps // NARROW_TILES), ROWS_PER_THREAD)
+        steps_per_tile = min(math.ceil(steps / NARROW_TILES), ROWS_PER_THREAD)
     else:
-        steps_per_tile = -(-steps // _max_wide_tiles(shape))
+        steps_per_tile = math.ceil(steps / _max_wide_tiles(shape))
     return steps_per_tile * shape.threads
 
 
 def max_tiles(shape: Shape, examples: int) -> int:
     """Return an upper bound of the tiles for up to ``examples`` examples."""
-    steps = -(-examples // shape.threads)
+    steps = math.ceil(examples / shape.threads)
     if shape.is_narrow:
-        return min(steps, max(NARROW_TILES, -(-examples // rows_per_tile(shape, examples))))
+        tiles_for_all = math.ceil(examples / rows_per_tile(shape, examples))
+        return min(steps, max(NARROW_TILES, tiles_for_all))  # fewer examples may have smaller tiles, and so more
     return min(steps, _max_wide_tiles(shape))
 
 
@@ -236,6 +239,7 @@ def _narrow(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a 
         unrolled = 2
     else:
         unrolled = 1
+    # Positions in `sums`, after those of the weights: the intercept, the loss, and the number of correct answers.
     bias = features
     losses = features + 1
     rights = features + 2
@@ -251,8 +255,8 @@ def _narrow(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a 
         end = min(begin + rows_per_tile, examples)
         weights = cuda.local.array(parameters, float32)
         sums = cuda.local.array(outputs, float32)
-        read = cuda.local.array(kept, float32)
-        wanted = cuda.local.array(unrolled, float32)
+        read = cuda.local.array(kept, float32)  # the features of the examples that are loaded at once
+        wanted = cuda.local.array(unrolled, float32)  # their labels
         scores = cuda.local.array(1, float32)
         for j in range(features + 1):
             weights[j] = params[j, 0]
@@ -273,7 +277,7 @@ def _narrow(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a 
                         score += weights[j] * read[u * features + j]
                     scores[0] = score
                     loss, right = link(scores, wanted[u])
-                    delta = scores[0]
+                    delta = scores[0]  # the link has replaced the score by the loss's derivative
                     for j in range(features):
                         sums[j] += delta * read[u * features + j]
                     sums[bias] += delta
@@ -317,6 +321,7 @@ def _wide(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a co
         rights = 0.0
         for base in range(begin, end, threads):
             count = min(threads, end - base)
+            # The scores of this thread's example: the intercepts, plus `STAGED` features at a time.
             for c in range(classes):
                 scores[c] = params[features, c]
             for first in range(0, features, STAGED):
@@ -334,6 +339,7 @@ def _wide(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a co
                         for c in range(classes):
                             scores[c] += value * params[first + j, c]
                 cuda.syncthreads()
+            # Its loss, and the loss's derivatives by the scores, which the block shares as `deltas`.
             if thread < count:
                 row = order[base + thread] if gathers else base + thread
                 loss, right = link(scores, labels[row])
@@ -342,6 +348,7 @@ def _wide(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a co
                 for c in range(classes):
                     deltas[thread, c] = scores[c]
             cuda.syncthreads()
+            # The gradient for this thread's features, over all examples of the step.
             for j in range(thread, features + 1, threads):
                 for c in range(classes):
                     sums[c] = ZERO

@@ -27,7 +27,7 @@ CLOSE: Final = 0.02
 
 
 class TorchDescent:
-    """A `Descent` on PyTorch's tensors."""
+    """The optimizer's side of the training loop `descend`, on PyTorch's tensors: parameters, gradient and step."""
 
     def __init__(self, tensors: dict[str, Any], config: TrainConfig) -> None:
         self.params = tensors
@@ -65,8 +65,11 @@ class GpuNetwork:
             tensors = {name: self._parameter(array) for name, array in params.items()}
         with named("training on the GPU"), reproducible(), each_step(config, tensors.values(), tensors):
             descent = TorchDescent(tensors, config)
-            on_cpu = None if validate is None else lambda tensors: validate(_arrays(tensors))
-            _, metrics = descend(self._model, self._gradient, descent, len(self._y), config, on_cpu, self._rows)
+            validate_on_cpu = None if validate is None else lambda tensors: validate(_arrays(tensors))
+            num_examples = len(self._y)
+            _, metrics = descend(
+                self._model, self._gradient, descent, num_examples, config, validate_on_cpu, self._rows
+            )
             return _arrays(tensors), metrics
 
     def try_out(self) -> None:
@@ -77,7 +80,7 @@ class GpuNetwork:
         params = self._model.init(np.random.default_rng(0), x.shape[1:], int(self._y.max()) + 1)
         expected = {name: np.empty_like(array) for name, array in params.items()}
         loss = self._model.gradient(params, x, y, expected).loss
-        with reproducible(), without_tf32():  # its rounding flips decisions of pooling and relu
+        with reproducible(), without_tf32():  # the rounding of TF32 would flip decisions of pooling and relu
             tensors = {name: self._parameter(array) for name, array in params.items()}
             gpu_loss = float(self._gradient(tensors, {}, self._rows(np.arange(count))).loss)
         agree = all(_close(tensors[name].grad.cpu().numpy(), array) for name, array in expected.items())
@@ -113,7 +116,8 @@ class GpuNetwork:
         loss = 0.0
         correct = 0
         for part in rows.split(self._most):
-            x, y = (whole[part].to(self._device, non_blocking=True) for whole in (self._x, self._y))
+            x = self._x[part].to(self._device, non_blocking=True)
+            y = self._y[part].to(self._device, non_blocking=True)
             scores = _forward(tensors, x)
             summed = functional.cross_entropy(scores, y, reduction="sum")
             (summed / len(rows)).backward()
@@ -132,17 +136,18 @@ def _arrays(tensors: dict[str, Any]) -> Params:
 
 def _forward(tensors: dict[str, Any], x: Any) -> Any:
     """Return the network's scores, ``(n, classes)``."""
-    layers = len(tensors) // 2
-    first = 1
-    if tensors["w1"].dim() == 4:
+    layers = len(tensors) // 2  # layer n has the weights wn and the biases bn
+    first_dense = 1
+    is_convolutional = tensors["w1"].dim() == 4
+    if is_convolutional:
         x = x.permute(0, 3, 1, 2)  # PyTorch's order of axes; in memory the channels stay last
-        for first in (1, 2):
-            kernel = tensors[f"w{first}"].permute(3, 2, 0, 1)
+        for layer in (1, 2):
+            kernel = tensors[f"w{layer}"].permute(3, 2, 0, 1)
             x = functional.conv2d(x, kernel, padding=kernel.shape[2] // 2)
-            x = functional.relu(functional.max_pool2d(x, 2) + tensors[f"b{first}"][:, None, None])
+            x = functional.relu(functional.max_pool2d(x, 2) + tensors[f"b{layer}"][:, None, None])
         x = x.permute(0, 2, 3, 1).flatten(1)
-        first = 3
-    for layer in range(first, layers):
+        first_dense = 3
+    for layer in range(first_dense, layers):
         x = functional.relu(x @ tensors[f"w{layer}"] + tensors[f"b{layer}"])
     return x @ tensors[f"w{layers}"] + tensors[f"b{layers}"]
 

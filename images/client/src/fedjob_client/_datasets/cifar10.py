@@ -70,8 +70,8 @@ def read_pickle(data: bytes) -> tuple[Array, Array]:
     """
     try:
         batch = _StubUnpickler(io.BytesIO(data), encoding="bytes").load()
-        _, shape, kind, is_fortran, content = batch[b"data"].state
-        is_valid = shape == (RECORDS, PIXELS) and kind.arguments[0] == b"u1" and not is_fortran
+        _, shape, dtype, is_fortran, content = batch[b"data"].state  # as NumPy pickles an array
+        is_valid = shape == (RECORDS, PIXELS) and dtype.arguments[0] == b"u1" and not is_fortran  # u1 is uint8
         pixels = np.frombuffer(content, dtype=np.uint8).reshape(RECORDS, PIXELS)
         labels = np.array(batch[b"labels"], dtype=np.int64).reshape(RECORDS)
     except Exception as error:  # damaged pickles raise exceptions of many types
@@ -152,8 +152,10 @@ def _in_archive(path: Path, version: Version, names: Sequence[str]) -> Iterator[
             if not wanted or member.offset > MAX_ARCHIVE_BYTES:
                 return
             name = wanted.pop(member.name.removeprefix("./"), None)
-            file = archive.extractfile(member) if name is not None and member.isfile() else None
-            if name is not None and file is not None:
+            if name is None or not member.isfile():
+                continue
+            file = archive.extractfile(member)
+            if file is not None:
                 yield name, file
 
 
@@ -161,7 +163,7 @@ def _batch(file: IO[bytes], version: Version, what: str) -> tuple[Array, Array]:
     """Read pixels ``(RECORDS, PIXELS)`` in uint8, the channels of each pixel side by side, and labels in int64."""
     size = RECORDS * (1 + PIXELS)
     if version is BINARY:
-        data = file.read(size + 1)
+        data = file.read(size + 1)  # one more, to notice a file that is too long
         if len(data) != size:
             seen = "more" if len(data) > size else len(data)
             raise DataError(f"{what}: a batch of CIFAR-10 has {size} bytes, this file has {seen}; download it again")

@@ -3,6 +3,7 @@
 `read_examples` reads the file's raw cells, its *grid*, finds the columns of label, features, user and patient, and
 converts them to numbers. A *place* is a column's position. At a site with a policy, a `CsvGuard` checks each step
 before an error could reveal a rare value.
+A *key* is a name or a value in normalised form, and ``group`` is the column of the patient.
 """
 
 import math
@@ -50,8 +51,12 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     if len(names) < 2:
         raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
     label = _label(settings.label, names)
-    user = None if settings.user is None else _places([settings.user], names, " for the user")[0]
-    if user == label or (user is not None and name_key(names[user]) in map(name_key, settings.features or ())):
+    user = None
+    is_user_a_feature = False
+    if settings.user is not None:
+        (user,) = _places([settings.user], names, purpose=" for the user")
+        is_user_a_feature = name_key(names[user]) in map(name_key, settings.features or ())
+    if user == label or is_user_a_feature:
         raise DataError("the column of data.parameters.user is also the label or a feature; name others for them")
     if group == label:
         raise DataError("the column of data.parameters.group is also the label; name another as the label")
@@ -64,7 +69,8 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     image = settings.image
     if image is not None and math.prod(image) != len(features):
         raise DataError(f"a line has {len(features)} features, an image of {image} has {math.prod(image)}")
-    if isinstance(settings.classes, tuple):
+    has_named_classes = isinstance(settings.classes, tuple)
+    if has_named_classes:
         wanted = replace(wanted, categorical=frozenset({name_key(names[label])}))
     refuse_identifying(grid, [label, *features], form, wanted, ("label", "features"))
     x = matrix(grid, features, form, notes)
@@ -79,7 +85,7 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
         x=x,
         y=y,
         image=image,
-        names=tuple(names[at] for at in features) if has_names else None,
+        names=tuple(names[place] for place in features) if has_names else None,
         heading=heading,
         users=None if user is None else user_keys(grid, user, form),
         patients=patients,
@@ -93,8 +99,8 @@ def _wanted(settings: CsvParameters, guard: CsvGuard | None) -> Wanted:
         named.append(settings.label)
     if settings.user is not None:
         named.append(settings.user)
-    has_unused = settings.features is not None and settings.label is not None
-    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
+    may_have_unused_columns = settings.features is not None and settings.label is not None
+    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=may_have_unused_columns)
     wanted = guard.offer.limited(wanted) if guard else wanted
     return wanted.with_roles(settings.group)
 
@@ -107,8 +113,10 @@ def _grid(
     grid = read_grid(path, form, wanted, notes)
     if guard:
         guard.check_delimiter(path, grid, form, wanted)
-    if grid.names is None and isinstance(settings.label, str) and form.header is None:  # names may be numbers
-        if guard and "label" in guard.offer.chosen:  # or a guess at a cell of the first row
+    # A label with a name implies a header, which the reader misses if the names are numbers.
+    if grid.names is None and isinstance(settings.label, str) and form.header is None:
+        is_named_by_job = guard is not None and "label" in guard.offer.chosen
+        if is_named_by_job:  # with such names, a job could test guesses at the cells of the first row
             raise RefusedError("data: the file seems to have no header; set header or label in the site's policy")
         notes.clear()
         grid = read_grid(path, form.model_copy(update={"header": grid.line_of(0)}), wanted, notes)
@@ -122,15 +130,17 @@ def matrix(grid: Grid, places: Sequence[int], form: FileFormat, notes: list[str]
     for start in range(0, len(places), _BLOCK):
         block = [columns.read(place, Kind.NUMBER).values for place in places[start : start + _BLOCK]]
         x[:, start : start + _BLOCK] = np.array(block).T
-    if (gaps := np.isnan(x)).any():
-        row, position = divmod(int(gaps.argmax()), len(places))
+    is_missing = np.isnan(x)
+    if is_missing.any():
+        row, position = divmod(int(is_missing.argmax()), len(places))
         raise grid.refusal(row, places[position], f"is not a number; {remedy}")
     return x
 
 
 def _label(label: int | str | None, names: list[str]) -> int:
     if isinstance(label, str):
-        return _places([label], names, "")[0]
+        (place,) = _places([label], names, purpose="")
+        return place
     if label is not None and label >= len(names):
         raise DataError(f"label is column {label}, but the columns are 0 to {len(names) - 1}")
     return len(names) - 1 if label is None else label
@@ -156,6 +166,7 @@ def _places(wanted: Sequence[str], names: list[str], purpose: str) -> list[int]:
 
 
 def _targets(grid: Grid, place: int, settings: CsvParameters, form: FileFormat, notes: list[str]) -> Array:
+    """Return the labels as classes or as values. Without ``classes``, "1" is taken for a class, but "1.0" is not."""
     classes = settings.classes
     if isinstance(classes, tuple):
         return _named_classes(grid, place, classes)
@@ -163,23 +174,32 @@ def _targets(grid: Grid, place: int, settings: CsvParameters, form: FileFormat, 
     what = f"column {grid.name(place)}"
     if isinstance(classes, int):
         return class_labels(values, classes, what)
-    if (values % 1).any():
+    has_fractions = (values % 1).any()
+    if has_fractions:
         return values
-    texts = [] if classes else distinct(grid.columns[place])[0].to_pylist()
-    has_decimals = any(NUMERAL.fullmatch(text.strip()) and set(text) & set(".,eE") for text in texts)
+    if classes == "Auto":
+        return class_labels(values, None, what)
+    spellings, _ = distinct(grid.columns[place])
+    has_decimals = any(NUMERAL.fullmatch(text.strip()) and set(text) & set(".,eE") for text in spellings.to_pylist())
     return values if has_decimals else class_labels(values, None, what)
 
 
 def _named_classes(grid: Grid, place: int, classes: tuple[Cell, ...]) -> Array:
+    """Return each row's position in ``classes``: by the exact spelling, or else by the key."""
     texts, codes = distinct(grid.columns[place])
     exact = {name: number for number, name in enumerate(classes)}
     by_key: dict[str, int] = {}
     for number, key in enumerate(map(value_key, classes)):
-        by_key[key] = -1 if key in by_key else number
+        by_key[key] = -1 if key in by_key else number  # a key that two classes share names neither
     labels = [text.strip() for text in texts.to_pylist()]
-    numbers = [exact.get(label, by_key.get(key_among(value_key(label), by_key), -1)) for label in labels]
+    numbers = []
+    for label in labels:
+        number_by_key = by_key.get(key_among(value_key(label), by_key), -1)
+        numbers.append(exact.get(label, number_by_key))
     y = np.array(numbers, dtype=np.int64)[codes]
-    if unknown := sorted({spelling(label)[:40] or "''" for label, at in zip(labels, numbers, strict=True) if at < 0}):
+    unmatched = [label for label, number in zip(labels, numbers, strict=True) if number < 0]
+    if unmatched:
+        unknown = sorted({spelling(label)[:40] or "''" for label in unmatched})
         raise DataError(
             f"column {grid.name(place)} has labels {shortened(unknown, 5)}, which are not in classes, first in line "
             f"{grid.line_of(int(y.argmin()))}; correct them, or add them to data.parameters.classes"

@@ -4,6 +4,8 @@ The reader of the data set ``csv`` calls these checks if the site has a policy, 
 a delimiter that would cut identifiers into usable numbers, and columns in which fewer than ``minCell`` patients stand
 out, since a model's update could show their rows. A `Grid` is the file's raw cells, and a *place* is a column's
 position. This module imports pyarrow, so import it only after a fork.
+
+``offer.own`` has the names of the parameters that the site has set, and ``offer.chosen`` those that the job has.
 """
 
 from collections import Counter
@@ -46,7 +48,7 @@ class CsvGuard:
             return
         without_delimiter = form.model_copy(update={"delimiter": None})
         try:
-            guessed = read_grid(path, without_delimiter, wanted, [])
+            guessed = read_grid(path, without_delimiter, wanted, notes=[])
         except DataError:  # the file needs a delimiter that is never guessed
             return
         if len(guessed.columns) > 1 and not guessed.columns[0].equals(grid.columns[0]):
@@ -90,7 +92,7 @@ class CsvGuard:
         if offer.min_cell == 1:
             return
 
-        # `singles_out` takes integers for classes, and floats for measurements.
+        # `singles_out` treats integers as classes, and floats as measurements.
         trainer_may_see_classes = offer.has_custom_trainer and "label" not in offer.own
         if not (has_classes or trainer_may_see_classes):
             y = y.astype(np.float64)

@@ -2,6 +2,8 @@
 
 ``fedjob predict`` runs this module as a program for models that know no columns. It writes the rows of the file that it
 is given as JSON, or exits with code 1 and a line on standard error.
+
+A *place* is a column's position, and a *key* is its normalised name.
 """
 
 import json
@@ -21,20 +23,25 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._tables.csv_columns import CsvColumns, hashed, only_in, places_of
 
 _REMEDY: Final = "this model needs a number in each cell"
+_IMAGE_SIGNATURES: Final = (b"\x89PNG", b"\xff\xd8")
+"""The first bytes of PNG and JPEG files."""
 
 
 def read_inputs(source: Path | bytes, model: CsvColumns, *, is_built_in: bool = False) -> tuple[Array, list[str]]:
     """Return the rows of a file in the order of a model's columns, and notes; raise `DataError`."""
     notes: list[str] = []
     grid = read_grid(source, FileFormat(), Wanted(expected=frozenset(model.names)), notes)
-    everything = range(len(grid.columns))
-    spelt = [] if grid.names is None else [grid.name(place) for place in everything]
-    names = list(map(name_key, spelt))
-    places = places_of(model.names, names) or places_of(model.names, spelt)
-    if places is None:
-        places = [at for at in everything if not (names and model.label and hashed(names[at]) == hashed(model.label))]
-        lacking = only_in(model.names, keys_of(spelt)) if names and len(model.names) == model.count else ""
-        if is_built_in and len(places) != model.count > 0:
+    all_places = range(len(grid.columns))
+    names = [] if grid.names is None else [grid.name(place) for place in all_places]
+    keys = list(map(name_key, names))
+    places = places_of(model.names, keys) or places_of(model.names, names)
+    if places is None:  # the names do not match, so take all columns but the label, in the file's order
+        places = list(all_places)
+        if keys and model.label:  # the model may know only a hash of its label's name
+            places = [place for place in places if hashed(keys[place]) != hashed(model.label)]
+        model_has_all_names = len(model.names) == model.count
+        lacking = only_in(model.names, keys_of(names)) if names and model_has_all_names else ""
+        if is_built_in and model.count > 0 and len(places) != model.count:
             remedy = f"it lacks {lacking}" if lacking else "remove the label and all other columns that are no features"
             raise DataError(f"has {len(places)} features, the model takes {model.count}; {remedy}")
         if lacking:
@@ -44,7 +51,7 @@ def read_inputs(source: Path | bytes, model: CsvColumns, *, is_built_in: bool = 
 
 def read_form(files: Mapping[str, bytes], model: CsvColumns, *, is_built_in: bool) -> tuple[Array, list[str]]:
     """Return `read_inputs` of the one file of a request."""
-    if len(files) != 1 or any(content.startswith((b"\x89PNG", b"\xff\xd8")) for content in files.values()):
+    if len(files) != 1 or any(content.startswith(_IMAGE_SIGNATURES) for content in files.values()):
         raise DataError("expected one table, or pictures with their size, such as ?size=28x28 or --image-size 28x28")
     ((name, content),) = files.items()
     with naming(name):

@@ -38,24 +38,30 @@ class ColumnOrder:
     """The columns of a client's file, and the order that its job asks for. It outlives a trainer."""
 
     wanted: tuple[str, ...] = ()
+    """The keys in the job's order; empty until the job names one."""
     found: CsvColumns = field(default_factory=CsvColumns)
+    """The columns in the file's order."""
     counts_classes: bool = False
     is_label_named: bool = False
 
     def arrange(self, dataset: Dataset) -> Dataset:
         """Return a data set in the wanted order, and note its columns."""
-        if (split := dataset.loaded) is not None and split.heading is not None:
+        split = dataset.loaded
+        if split is not None and split.heading is not None:
             names = keys_of(split.names)
             label = split.heading.label
+            if label and name_key(label) not in names:  # otherwise only its spelling tells it from a feature
+                label = name_key(label)
             self.found = CsvColumns(
                 count=split.x.shape[1],
                 names=_compact(names),
-                label=label and (label if name_key(label) in names else name_key(label)),
+                label=label,
                 is_label_named=self.is_label_named,
                 classes=dataset.num_classes if self.counts_classes else None,
                 notes=split.heading.notes[:MAX_NOTES],
             )
-        if not (wanted := self.wanted):
+        wanted = self.wanted
+        if not wanted:
             return dataset
         return dataset.changed(lambda split: arranged(split, wanted))
 
@@ -64,7 +70,9 @@ class ColumnOrder:
         """The client's columns in the order of the model."""
         names = self.found.names
         places = places_of(self.wanted, names) if len(self.wanted) == len(names) else None
-        return self.found.model_copy(update={"names": tuple(names[at] for at in places)}) if places else self.found
+        if not places:
+            return self.found
+        return self.found.model_copy(update={"names": tuple(names[place] for place in places)})
 
     def adopt(self, wanted: tuple[str, ...]) -> bool:
         """Take the order of a task; return whether examples that were read have another."""
@@ -75,7 +83,7 @@ class ColumnOrder:
     def told(self, *, hides_names: bool) -> CsvColumns:
         """Return what the operator learns."""
         columns = self.found
-        if all(map(NUMERAL.fullmatch, columns.names)):  # they could be a row
+        if all(map(NUMERAL.fullmatch, columns.names)):  # a header of numbers could be a patient's row
             columns = columns.model_copy(update={"names": (), "label": None})
         hashes = {
             "names": tuple(map(hashed, columns.names)),
@@ -99,6 +107,7 @@ def column_order(config: ClientConfig) -> ColumnOrder | None:
 
 
 def _compact(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Fit names into a message: hash each if they are too long, and all together if they are too many."""
     text = "\n".join(names)
     if len(names) > MAX_NAMES:
         return (hashed(text),)

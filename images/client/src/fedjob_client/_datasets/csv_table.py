@@ -47,9 +47,11 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
     for path in paths:
         if not path.is_file():
             raise DataError(f"{path}: there is no such file")
+    has_test_file = settings.test_path is not None
 
     @cache
     def read() -> list[Split]:
+        """Return the examples of each file. At a site with a policy, a guard checks them against its terms."""
         from fedjob_client._datasets.csv_guard import CsvGuard  # noqa: PLC0415 - pyarrow, only after a fork
 
         offer = offer_of(config)
@@ -61,14 +63,18 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
         else:
             guard = CsvGuard(offer, training_rows=lambda total, _: np.arange(total))
         tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
-        if len(tables) == 2:
-            refuse_parted_patients(tables[paths[0]].patients, tables[paths[1]].patients, str(paths[1]), "testPath")
-        return _matched(tables[paths[0]], tables[paths[1]]) if len(paths) == 2 else [tables[paths[0]]]
+        if not has_test_file:
+            return list(tables.values())
+        train_path, test_path = paths
+        if train_path != test_path:
+            refuse_parted_patients(tables[train_path].patients, tables[test_path].patients, str(test_path), "testPath")
+        return _matched(tables[train_path], tables[test_path])
 
     def part(*, is_held_out: bool) -> Split:
-        table = read()[-1 if is_held_out else 0]
-        if len(paths) == 2:
-            return table
+        if has_test_file:
+            train, test = read()
+            return test if is_held_out else train
+        (table,) = read()
         if table.users is None:
             rows = _rows(len(table), table.patients, is_held_out=is_held_out)
         else:
@@ -85,6 +91,7 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
 
 
 def _rows(total: int, patients: Array | None = None, *, is_held_out: bool = False) -> Array:
+    """Return the numbers of the training rows, or of the held-out ones. A patient's rows stay on one side."""
     if patients is not None and has_repeats(patients):
         return np.flatnonzero(held_out_patients(patients, 1 / HELD_OUT_PART, "data csv") == is_held_out)
     order = random_generator(SPLIT_SEED).permutation(total)
@@ -113,8 +120,11 @@ def _matched(train: Split, test: Split) -> list[Split]:
 
 
 def _count_classes(settings: CsvParameters, tables: list[Split]) -> int | None:
-    if isinstance(settings.classes, int | tuple):
-        return settings.classes if isinstance(settings.classes, int) else len(settings.classes)
-    if any(table.y.dtype != np.int64 for table in tables):
+    if isinstance(settings.classes, int):
+        return settings.classes
+    if isinstance(settings.classes, tuple):
+        return len(settings.classes)
+    are_labels_values = any(table.y.dtype != np.int64 for table in tables)
+    if are_labels_values:
         return None
     return max(2, 1 + max(int(table.y.max()) for table in tables))

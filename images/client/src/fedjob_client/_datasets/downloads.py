@@ -35,8 +35,13 @@ _lock = threading.Lock()
 def local_data(data: DataConfig) -> DataConfig:
     """Return the data with local copies in place of object URLs."""
     copy = _copy_pictures if data.name == IMAGES else local_copy
-    tests = {key: copy(path) for key in TEST_PATHS if isinstance(path := data.parameters.get(key), str)}
-    return data.model_copy(update={"path": data.path and copy(data.path), "parameters": {**data.parameters, **tests}})
+    parameters = dict(data.parameters)
+    for key in TEST_PATHS:
+        test_path = parameters.get(key)
+        if isinstance(test_path, str):
+            parameters[key] = copy(test_path)
+    path = copy(data.path) if data.path else data.path
+    return data.model_copy(update={"path": path, "parameters": parameters})
 
 
 def local_copy(location: str) -> str:
@@ -67,12 +72,21 @@ def _copy_pictures(location: str) -> str:
     try:
         return local_copy(location)
     except (DataError, StoreUnreachableError) as error:
-        folder = location.partition("://")[2].partition("/")[2].rstrip("/")
-        inside = rf"{re.escape(location.rstrip('/'))}/[^\s:]|['\"]{re.escape(folder and f'{folder}/')}[^'\"]"
-        if not re.search(inside, str(error)):
+        if not _names_an_object(str(error), location):
             raise
         _log.warning("%s", error)
         raise type(error)(f"{location}: an object in it cannot be copied; the site's log has the cause") from None
+
+
+def _names_an_object(message: str, folder_url: str) -> bool:
+    """Return whether a message names something in a folder, as ``s3://bucket/scans/a.png`` or ``'scans/a.png'``."""
+    _, _, bucket_and_key = folder_url.partition("://")
+    _, _, key = bucket_and_key.partition("/")
+    folder = key.rstrip("/")
+    prefix = f"{folder}/" if folder else ""
+    as_url = rf"{re.escape(folder_url.rstrip('/'))}/[^\s:]"
+    as_quoted_key = rf"['\"]{re.escape(prefix)}[^'\"]"
+    return re.search(f"{as_url}|{as_quoted_key}", message) is not None
 
 
 def copy_folder_of(file: Path) -> None:
@@ -95,7 +109,10 @@ def _mirror_catalog(location: str) -> None:
 
 
 def _mirror(remote: Remote) -> Path:
-    """Download only what has changed: a survey loads many clients, and a member many jobs."""
+    """Make the local copy equal to the store's objects, and return its path.
+
+    It downloads only what has changed, since one process may load the same data for many clients or jobs.
+    """
     listed = remote.files()
     bucket = _scratch().path / remote.scheme / remote.bucket
     DOWNLOAD_ORIGINS[str(bucket)] = f"{remote.scheme}://{remote.bucket}"

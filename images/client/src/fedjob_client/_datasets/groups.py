@@ -9,8 +9,9 @@ from fedjob_protocol._numerics.patients import differing_patients, patients_by_v
 
 
 def singles_out(values: Array, cell: int, patients: Array | None) -> bool:
-    """Return whether few patients have some code, or differ from the usual number."""
-    if values.dtype.kind == "f":
+    """Return whether few patients have some category (integers), or differ from the most common value (floats)."""
+    are_measurements = values.dtype.kind == "f"
+    if are_measurements:
         return 0 < differing_patients(values, patients) < cell
     counts = patients_by_value(values, patients)
     return len(counts) > 1 and bool(counts.min() < cell)

@@ -20,7 +20,7 @@ _EMPTY: Final[tuple[object, ...]] = (None, "", [], {})
 
 
 class NoExampleError(DataError):
-    """A value does not have the form of its column. The message goes on from a line's number, and quotes nothing."""
+    """A value does not have the form of its column. The message follows "line 3", for example, and quotes no cell."""
 
 
 def chat_of(messages: object, tools: object, unused_keys: set[str]) -> Chat:
@@ -36,7 +36,8 @@ def chat_of(messages: object, tools: object, unused_keys: set[str]) -> Chat:
     for entry in messages or ():
         fields = entry if isinstance(entry, dict) else {}
         message = _message(fields)
-        if not chat and (functions := _functions(fields.get("tools") or tools, "tools")):
+        is_first = not chat
+        if is_first and (functions := _functions(fields.get("tools") or tools, "tools")):
             message["tools"] = functions
         filled = (key for key, value in fields.items() if value not in _EMPTY)
         unused_keys.update(key for key in filled if _ALIASES.get(key, key) not in message)
@@ -50,7 +51,7 @@ def _message(fields: Mapping[str, Any]) -> dict[str, Any]:
     calls = _functions(fields.get("tool_calls"), "tool_calls")
     if calls and content is None:
         content = ""
-    if isinstance(content, list) and all(isinstance(at, dict) and isinstance(at.get("text"), str) for at in content):
+    if isinstance(content, list) and all(map(_is_text_part, content)):
         content = "".join(part["text"] for part in content)
     if not (isinstance(role, str) and role.strip() and isinstance(content, str)):
         raise NoExampleError("has a message without a role, or whose content is no text; correct or remove it")
@@ -63,13 +64,19 @@ def _message(fields: Mapping[str, Any]) -> dict[str, Any]:
     return message
 
 
+def _is_text_part(part: object) -> bool:
+    return isinstance(part, dict) and isinstance(part.get("text"), str)
+
+
 def _functions(value: object, key: str) -> list[dict[str, Any]]:
     """Return tools or their calls, each with ``type`` and ``function``. Some files have only the function."""
     entries = _parsed(value, key)
-    if entries in _EMPTY or isinstance(entries, float):  # pandas writes NaN for a gap
+    if entries in _EMPTY or isinstance(entries, float):  # pandas writes NaN for a missing value
         return []
+    if not isinstance(entries, list):
+        entries = [entries]
     functions = []
-    for entry in entries if isinstance(entries, list) else [entries]:
+    for entry in entries:
         wrapped = entry if isinstance(entry, dict) and "function" in entry else {"function": entry}
         if not (isinstance(wrapped["function"], dict) and isinstance(wrapped["function"].get("name"), str)):
             raise NoExampleError(f"has {key} without the name of a function; correct or remove them")

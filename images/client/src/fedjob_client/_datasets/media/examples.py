@@ -48,7 +48,8 @@ class LazyExamples:
 
     def __getitem__(self, at: Any) -> Any:
         rows = self._rows[at]
-        return LazyExamples(self._read, rows) if rows.ndim else self._read(int(rows))
+        is_single = rows.ndim == 0
+        return self._read(int(rows)) if is_single else LazyExamples(self._read, rows)
 
     def __iter__(self) -> Iterator[Any]:
         return (self._read(int(row)) for row in self._rows)

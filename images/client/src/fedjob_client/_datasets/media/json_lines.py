@@ -3,6 +3,8 @@
 The data sets ``texts`` and ``images`` use this. A first pass notes the offset and a checksum of each line, so that a
 training can read single lines in any order, and notices a changed file. Files in gzip or another encoding, and JSON
 lists, are converted in memory instead.
+
+A *row* is the index of a line among those that are not blank, and a *key* is the normalised name of a column.
 """
 
 import codecs
@@ -31,8 +33,9 @@ from fedjob_protocol._tables.summary import MAX_COLUMNS
 
 MAX_LINE_BYTES: Final = 64 << 20
 _START_BYTES: Final = 4096
-_OBJECT: Final = re.compile(rb'\s*\{\s*["}\']')
-_DOCUMENT: Final = re.compile(rb"\s*\[\s*[{\]]")
+_OBJECT_START: Final = re.compile(rb'\s*\{\s*["}\']')
+_LIST_START: Final = re.compile(rb"\s*\[\s*[{\]]")
+_GZIP_START: Final = b"\x1f\x8b"
 _SUFFIXES: Final = frozenset({".jsonl", ".ndjson", ".json"})
 _key: Final = lru_cache(maxsize=4 * MAX_COLUMNS)(name_key)
 
@@ -43,9 +46,11 @@ class Lines:
 
     source: Path | bytes
     starts: "array[int]" = field(default_factory=lambda: array("q"))
+    """The offset of each row."""
     numbers: "array[int]" = field(default_factory=lambda: array("q"))
-    """From 1."""
+    """The line number of each row, from 1."""
     checks: "array[int]" = field(default_factory=lambda: array("I"))
+    """The CRC-32 of each row."""
 
     def __iter__(self) -> Iterator[str]:
         return self._again(range(len(self.starts))) if self.starts else self._first()
@@ -133,7 +138,8 @@ class JsonLines:
             for name in (name for name in values if _key(name) not in names):
                 names[_key(name)] = text_of(name)
                 check_limit(len(names), MAX_COLUMNS, "different names or more", "expected the same in every line")
-                if _fewest_patients(name) or _is_patient_index(name):
+                may_name_patients = _fewest_patients(name) or _is_patient_index(name)
+                if may_name_patients:
                     cells[_key(name)] = [""] * row
             for key, column in cells.items():
                 column.append(text_of(by_key.get(key)))
@@ -171,27 +177,34 @@ def start_of(source: Path | bytes) -> bytes:
 def unpacked_start(source: Path | bytes) -> bytes:
     """Return `start_of` a file's content, which may be packed with gzip."""
     start = start_of(source)
+    if not start.startswith(_GZIP_START):
+        return start
     try:
-        return zlib.decompressobj(wbits=31).decompress(start, _START_BYTES) if start[:2] == b"\x1f\x8b" else start
+        return zlib.decompressobj(wbits=31).decompress(start, _START_BYTES)  # 31 selects the format gzip
     except zlib.error:
         return b""
 
 
 def in_utf8(source: Path | bytes, encoding: str | None) -> Path | bytes:
     """Return a file as it is if its lines can be read singly, or else its content."""
-    is_plain = not start_of(source).startswith((b"\x1f\x8b", codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    if is_plain and (encoding or "utf8").lower().replace("-", "") in ("utf8", "utf8sig"):
+    is_plain = not start_of(source).startswith((_GZIP_START, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    is_utf8 = (encoding or "utf8").lower().replace("-", "") in ("utf8", "utf8sig")
+    if is_plain and is_utf8:
         return source.absolute() if isinstance(source, Path) else source
-    return as_utf8(unpacked(source), encoding, [])
+    return as_utf8(unpacked(source), encoding, notes=[])
 
 
 def json_lines(source: Path | bytes, encoding: str | None) -> JsonLines | None:
     """Return the lines of JSONL, or the objects of a JSON list as such; ``None`` for another format."""
+    # Without zero bytes and byte order marks, the start of UTF-16 looks like that of UTF-8.
     start = unpacked_start(source).replace(b"\0", b"").lstrip(codecs.BOM_UTF8 + codecs.BOM_UTF16_LE)
-    is_named = isinstance(source, Path) and source.suffix.lower() in _SUFFIXES and source.is_file()
-    if _DOCUMENT.match(start):
-        return JsonLines(Lines(_as_lines(as_utf8(unpacked(source), encoding, []))))
-    return JsonLines(Lines(in_utf8(source, encoding))) if is_named or _OBJECT.match(start) else None
+    has_json_suffix = isinstance(source, Path) and source.suffix.lower() in _SUFFIXES and source.is_file()
+    if _LIST_START.match(start):
+        content = as_utf8(unpacked(source), encoding, notes=[])
+        return JsonLines(Lines(_as_lines(content)))
+    if has_json_suffix or _OBJECT_START.match(start):
+        return JsonLines(Lines(in_utf8(source, encoding)))
+    return None
 
 
 def _as_lines(content: bytes) -> bytes:

@@ -22,7 +22,7 @@ _BLANK: Final = re.compile(" ")
 
 
 def class_doubts(classes: Collection[str]) -> Iterator[str]:
-    """Yield warnings about the keys of a site's classes."""
+    """Yield warnings about a site's classes, given their normalised names."""
     if _are_combinations(classes):
         problem = "some labels seem to list several classes, as in a|b, and each combination counts as another class"
         yield f"{problem}; give each example one label; {CONFIRM_CLASSES}"
@@ -34,11 +34,11 @@ def class_doubts(classes: Collection[str]) -> Iterator[str]:
 def _are_combinations(classes: Collection[str]) -> bool:
     """Return whether some labels consist of others. A comma alone, as in "carcinoma, ductal", shows nothing."""
     for separator in (_ANY_SEPARATOR, _BLANK):
-        combinations = [parts for label in classes if len(parts := _parts(label, separator)) > 1]
-        if any(parts.issubset(classes) for parts in combinations):
+        split_labels = [_parts(label, separator) for label in classes]
+        if any(len(parts) > 1 and parts.issubset(classes) for parts in split_labels):  # a+b beside a and b
             return True
     occurrences = Counter(part for label in classes for part in _parts(label, _LIST_SEPARATOR))
-    return any(count > 1 for count in occurrences.values())
+    return any(count > 1 for count in occurrences.values())  # a|b beside a|c
 
 
 def _parts(label: str, separator: re.Pattern[str]) -> set[str]:
@@ -59,7 +59,7 @@ def merged_codes(spellings: Iterable[str]) -> Iterator[str]:
 def contradictions(keys: Array, labels: Array, tolerated_share: float) -> Iterator[str]:
     """Yield a warning if more than a share of the distinct examples have several labels, given the hash of each."""
     pairs = np.unique(np.column_stack([keys, labels.astype(np.uint64)]), axis=0)
-    label_counts = np.unique(pairs[:, 0], return_counts=True)[1]
+    _, label_counts = np.unique(pairs[:, 0], return_counts=True)
     if np.mean(label_counts > 1) > tolerated_share:
         problem = "some examples are listed several times with different labels, but a classifier learns one for each"
         yield f"{problem}; keep one row for each example"

@@ -32,9 +32,9 @@ class Listing:
     is_held_out: Array | None = None
     """Set if folders or a column say so."""
     is_reserved: Array | None = None
-    """Set if a column states the split: the rows of `is_held_out` that the job leaves out."""
+    """Set if a column states the split: the rows of `is_held_out` that the job neither trains nor evaluates on."""
     class_doubts: tuple[str, ...] = ()
-    """Warnings that a list of the classes settles."""
+    """Warnings about the classes, which do not apply if ``data.parameters.classes`` lists them."""
     files: tuple[str, ...] = ()
     """The pictures that a table names."""
 

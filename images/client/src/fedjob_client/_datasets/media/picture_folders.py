@@ -1,8 +1,12 @@
 """List the images in a folder that has a subfolder for each class, for the data set ``images``.
 
 The layout is ``cat/1.png``, or with a given split ``train/cat/1.png`` and ``test/cat/2.png``. Layouts that would give
-wrong classes, or train on test images, get an error or a warning. In this module, ``steps`` are the components of a
-path, and a *top* is a folder directly below the root.
+wrong classes, or train on test images, get an error or a warning.
+
+A *top* is a folder directly below the root. Its *word* is its name in lower case, or ``train`` for ``seg_train``, and
+may state a *side*: training, validation or test. A *doubled* top holds only a folder of its own name, as an unpacked
+archive does. ``depth`` is 1 if the classes are within the folders of a split, and otherwise 0. A *key* is a normalised
+name. A `ColumnError` has a message for the site, and one without paths for the job.
 """
 
 import logging
@@ -26,17 +30,17 @@ from fedjob_protocol._codes.errors import shortened
 
 MAX_FILES: Final = 5_000_000
 _MAX_DEPTH: Final = 50
-_OF_SYSTEMS: Final = frozenset(
+_SYSTEM_FILES: Final = frozenset(
     {"__macosx", "__pycache__", "@eadir", "$recycle.bin", "system volume information", "lost+found"}
     | {"thumbs.db", "desktop.ini", "icon\r"}
 )
-_COMPANIONS: Final = frozenset(
+_OTHER_SUFFIXES: Final = frozenset(
     {".txt", ".csv", ".tsv", ".json", ".jsonl", ".xml", ".xmp", ".aae", ".md", ".yaml", ".yml", ".xlsx", ".xls"}
     | {".parquet", ".html", ".log", ".py", ".ipynb", ".db", ".ini", ".cache"}
 )
 """Files that are clearly not pictures. All others are tried, so that a format we lack is counted."""
 _PREFERRED: Final = ("train", "training", "val", "valid", "validation", "dev", "eval", "test", "testing")
-"""Among several folders for one side. A job looks at its held-out examples in every round, so it spares the test."""
+"""The order of choice among folders. Validation precedes test, since a job evaluates again and again."""
 
 _log = logging.getLogger(__name__)
 
@@ -45,9 +49,9 @@ class ImageFile(NamedTuple):
     """A file in a folder."""
 
     path: str
-    """From the folder, with slashes."""
+    """The path from the root, with slashes."""
     label: str
-    """Empty beside the folders of the classes."""
+    """Empty for a file that is in no folder of a class."""
     is_held_out: bool
 
 
@@ -60,7 +64,7 @@ class ImageFolder:
     notes: list[str]
     warnings: list[str]
     class_doubts: list[str]
-    """Warnings that a list of the classes settles."""
+    """Warnings about the classes, which do not apply if ``data.parameters.classes`` lists them."""
 
 
 def composed(name: str) -> str:
@@ -79,30 +83,32 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     Raises:
         DataError: It has no folders of classes, or two of them mean the same.
     """
-    paths = list(islice(_walk(str(root), "", {os.path.realpath(root)}, 0), MAX_FILES + 1))
+    paths = list(islice(_walk(str(root), prefix="", above={os.path.realpath(root)}, depth=0), MAX_FILES + 1))
     check_limit(len(paths), MAX_FILES, "files or more", "divide the folder")
-    kept = [path for path in paths if os.path.splitext(path)[1].lower() not in _COMPANIONS]  # noqa: PTH122
+    kept = [path for path in paths if _suffix(path) not in _OTHER_SUFFIXES]
     notes = []
     if len(kept) < len(paths):
         notes.append("files such as .txt and .json are not taken for pictures")
-    steps = [path.split("/") for path in sorted(kept, key=composed)]
-    tops = {each[0] for each in steps if len(each) > 1}
-    candidates = [top for top in sorted(tops) if value_key(top) not in classes]
+    path_parts = [path.split("/") for path in sorted(kept, key=composed)]
+    tops = {parts[0] for parts in path_parts if len(parts) > 1}
+    candidates = [top for top in sorted(tops) if value_key(top) not in classes]  # for the folders of a split
     words = {top: top.lower() for top in tops} | _split_words(root, candidates)
-    doubled = doubled_folders(steps, [top for top in candidates if side_of(words[top])])
-    shortened_steps = [each[1:] if each[0] in doubled else each for each in steps]
-    parts = _parts(shortened_steps, words, notes, only_held_out=only_held_out)
-    if parts:
-        steps = [each for each in shortened_steps if each[0] in parts]
-    depth = int(bool(parts))
-    files = [
-        ImageFile("/".join(each), composed(each[depth]) if len(each) > depth + 1 else "", parts.get(each[0], False))
-        for each in steps
-        if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
-    ]
+    doubled = doubled_folders(path_parts, [top for top in candidates if side_of(words[top])])
+    undoubled = [parts[1:] if parts[0] in doubled else parts for parts in path_parts]
+    held_out_by_top = _split_tops(undoubled, words, notes, only_held_out=only_held_out)
+    depth = 0
+    if held_out_by_top:
+        path_parts = [parts for parts in undoubled if parts[0] in held_out_by_top]
+        depth = 1
+    files = []
+    for parts in path_parts:
+        is_in_class = len(parts) > depth + 1
+        if is_in_class or _suffix(parts[-1]) in SUFFIXES:
+            label = composed(parts[depth]) if is_in_class else ""
+            files.append(ImageFile("/".join(parts), label, is_held_out=held_out_by_top.get(parts[0], False)))
     _check_classes(root, files, depth, classes)
     subfolders = _subfolders(files, depth)
-    if parts:
+    if held_out_by_top:
         files = [_with_doubled_folder(file, doubled) for file in files]
         notes += [f"the folder {top} is not used" for top in candidates if words[top] in UNLABELLED]
     notes += _left_out(root, kept, files)
@@ -110,11 +116,16 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")
     return ImageFolder(
         files=files,
-        is_split=len({*parts.values()}) == 2,
+        is_split=set(held_out_by_top.values()) == {False, True},
         notes=notes,
         warnings=[*_ignored_split(subfolders)],
         class_doubts=[*_classes_below(root, subfolders)],
     )
+
+
+def _suffix(path: str) -> str:
+    _, suffix = os.path.splitext(path)  # noqa: PTH122 - a `Path` for each file is slow
+    return suffix.lower()
 
 
 def _split_words(root: Path, tops: list[str]) -> dict[str, str]:
@@ -174,7 +185,7 @@ def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str
     check_limit(depth, _MAX_DEPTH, "levels of folders", "move the pictures up")
     try:
         with os.scandir(folder) as listed:
-            entries = [each for each in listed if each.name[0] != "." and each.name.lower() not in _OF_SYSTEMS]
+            entries = [entry for entry in listed if entry.name[0] != "." and entry.name.lower() not in _SYSTEM_FILES]
     except OSError as error:
         _log.warning("%s: %s", folder, error.strerror)
         raise DataError(f"has a folder that cannot be read: {error.strerror}; the site's log names it") from None
@@ -188,21 +199,27 @@ def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str
             yield from _walk(entry.path, f"{prefix}{entry.name}/", {*above, real}, depth + 1)
 
 
-def _parts(
-    steps: list[list[str]], words: Mapping[str, str], notes: list[str], *, only_held_out: bool
+def _split_tops(
+    path_parts: list[list[str]], words: Mapping[str, str], notes: list[str], *, only_held_out: bool
 ) -> dict[str, bool]:
-    """Return the folders such as ``train`` that are used, and whether each is held out. A class may be a train too."""
-    tops = {each[0] for each in steps if len(each) > 1}
-    with_classes = {words[each[0]]: each[0] for each in steps if len(each) > 2}
+    """Return the folders such as ``train`` that are used, and whether each is held out; none if the tops are classes.
+
+    Beside ``bus`` and ``car``, ``train`` is a class. It states a split only alone, or beside a folder such as ``test``.
+    """
+    tops = {parts[0] for parts in path_parts if len(parts) > 1}
+    with_classes = {words[parts[0]]: parts[0] for parts in path_parts if len(parts) > 2}
     train = _preferred(with_classes, [Side.TRAINING])
-    held = _preferred(with_classes, [Side.VALIDATION, Side.TEST])
+    held_out = _preferred(with_classes, [Side.VALIDATION, Side.TEST])
     held_out_tops = {top for top in tops if side_of(words[top]) in (Side.VALIDATION, Side.TEST)}
-    if train is None or not (len(tops) == 1 or held_out_tops):
-        return {held: False} if held is not None and held_out_tops == tops else {}
-    if held is None:
+    is_train_a_class = len(tops) != 1 and not held_out_tops
+    if train is None or is_train_a_class:
+        if held_out is not None and held_out_tops == tops:  # there is nothing else, so it is the whole data set
+            return {held_out: False}
+        return {}
+    if held_out is None:
         return {train: False}
-    notes.append(f"the pictures in the folder {held.lower()} are held out (data.parameters.testPath)")
-    return {held: False} if only_held_out else {train: False, held: True}
+    notes.append(f"the pictures in the folder {held_out.lower()} are held out (data.parameters.testPath)")
+    return {held_out: False} if only_held_out else {train: False, held_out: True}
 
 
 def _preferred(by_word: Mapping[str, str], sides: list[Side]) -> str | None:
@@ -213,24 +230,30 @@ def _preferred(by_word: Mapping[str, str], sides: list[Side]) -> str | None:
 
 
 def _check_classes(root: Path, files: list[ImageFile], depth: int, classes: frozenset[str]) -> None:
-    labelled = [(file.path.split("/")[: depth + 3], file.label) for file in files if file.label]
+    """Raise `ColumnError` if the folders that are taken for classes are missing, ambiguous or probably no classes."""
+    nested_length = depth + 3  # the parts of class/subfolder/file
+    labelled = [(file.path.split("/")[:nested_length], file.label) for file in files if file.label]
     if not labelled:
         problem = "has no folders with pictures; give each class a folder, or name a table of files and labels"
         raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     names: dict[tuple[str, ...], str] = {}
-    for parent, name in dict.fromkeys((tuple(steps[:depth]), label) for steps, label in labelled):
-        if (other := names.setdefault((*parent, value_key(name)), name)) != name:
+    for parent, name in dict.fromkeys((tuple(parts[:depth]), label) for parts, label in labelled):
+        other = names.setdefault((*parent, value_key(name)), name)
+        if other != name:
             _log.warning("%s: the folders %r and %r would be one class", root, other, name)
             problem = "has two folders whose names mean the same class, such as Cat and cat, or 1 and 01; "
             problem += "join them, or rename one; the site's log names them"
             raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     keys = {value_key(label) for label in {label for _, label in labelled}}
-    is_split = is_split_column("", keys) or (not depth and split_families(key for key in keys if not side_of(key)))
+    is_split = is_split_column("", keys)
+    if not is_split and depth == 0:  # also look for names such as seg_train and seg_test
+        is_split = bool(split_families(key for key in keys if not side_of(key)))
     if is_split and not keys <= classes:
         problem = "has folders such as train and test without classes in them; give each class a folder there, or "
         problem += f"name a table of files and labels; {CONFIRM_CLASSES}"
         raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
-    if len(keys) == 1 and not keys & classes and all(len(steps) == depth + 3 for steps, _ in labelled):
+    has_one_unlisted_class = len(keys) == 1 and not keys & classes
+    if has_one_unlisted_class and all(len(parts) == nested_length for parts, _ in labelled):
         problem = "has only one folder, with further folders in it; if those are the classes, name that folder in "
         problem += "data.path; if it is a class, list all classes in data.parameters.classes"
         raise ColumnError(f"{root}: {problem}", f"its folder {problem}")

@@ -3,6 +3,9 @@
 `list_pictures` returns a `Listing` with each image's label and patient, without opening any. Before the training,
 `checked` decodes a client's images once, so that a damaged file is left out, and fails no round. A file's name may
 identify a patient, so only the site's log has it.
+
+An `Offer` has a site's terms for its data, and ``offer.chosen`` the parameters that the job has set. A *member* is a
+client at such a site. ``group`` is the column of the patient.
 """
 
 import logging
@@ -55,6 +58,8 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Pictures:
+    """A function from a row to its image."""
+
     folder: Path
     paths: Sequence[str]
     max_pixels: int
@@ -74,13 +79,14 @@ def list_pictures(
     path: Path, settings: ImagesParameters, offer: Offer | None, *, only_held_out: bool = False
 ) -> Listing:
     """List pictures without opening them, which `checked` does; raise `ClientError` if they cannot be used."""
-    if offer and "groupPattern" in offer.chosen:  # it could search the names, or never end
+    if offer and "groupPattern" in offer.chosen:  # a job's pattern could probe the files' names, or run for ever
         raise RefusedError("data: only the site's policy may set groupPattern; remove it from the job")
     if settings.window is not None and settings.window[0] >= settings.window[1]:
         raise SettingsError("data.parameters.window: expected the lowest and then the highest value, as in [0, 4095]")
     if not path.exists():
         raise DataError(f"{path}: there is no such folder or file; correct data.path")
-    if path.is_dir() and not any(path.glob("*.parquet") if settings.file is not None else ()):
+    is_parquet_folder = settings.file is not None and path.is_dir() and any(path.glob("*.parquet"))
+    if path.is_dir() and not is_parquet_folder:
         return _of_folder(path, settings, only_held_out=only_held_out)
     return _of_table(path, settings, offer, only_held_out=only_held_out)
 
@@ -98,8 +104,9 @@ def _of_table(path: Path, settings: ImagesParameters, offer: Offer | None, *, on
     table = with_unused_columns(table, records, [file, label, group, user, split], seeks_split=seeks_split)
     names = [name.strip() for name in records.texts(file)]
     groups = _patients(path, names, settings) if group is None else records.groups(group)
-    copy_folder_of(path)
-    pictures = _Pictures(*locate(path.absolute(), names), settings.max_pixels, settings.window)
+    copy_folder_of(path)  # if the table comes from an object store, so do its images
+    folder, paths = locate(path.absolute(), names)
+    pictures = _Pictures(folder, paths, settings.max_pixels, settings.window)
     keys = keys_of(composed(name).replace("\\", "/") for name in names)
     listing = Listing(
         table=table,
@@ -109,7 +116,7 @@ def _of_table(path: Path, settings: ImagesParameters, offer: Offer | None, *, on
         groups=keys if groups is None else groups,  # a picture that is listed twice stays on one side
         has_patients=groups is not None,
         is_usable=np.ones(table.rows, bool),
-        files=tuple(f"{pictures.folder}/{name}" if name[:1] != "/" else name for name in pictures.paths if name),
+        files=tuple(name if name.startswith("/") else f"{folder}/{name}" for name in paths if name),
     )
     return listing.with_split(records.split(split, [file, label, group]))
 
@@ -127,6 +134,7 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
         problem = "a folder has no column for data.parameters.split; put the classes into folders train and test"
         raise ColumnError(f"{path}: {problem}", problem)
     paths = [file.path for file in folder.files]
+    # The folders' names become a table with one column, so that they are recoded and merged like any label.
     key = name_key("label" if settings.label is None else settings.label)
     cells = pa.array([text_of(file.label) for file in folder.files], pa.string())
     grid = Grid(names=[key], columns=[cells], header=0, line_of=lambda _: 0)
@@ -151,6 +159,7 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
 
 
 def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) -> Array | None:
+    """Return a hash of the patient that ``groupPattern`` finds in each path."""
     if settings.group_pattern is None:
         return None
     try:
@@ -158,7 +167,8 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
     except re.error as error:
         raise SettingsError(f"data.parameters.groupPattern: is no regular expression: {error.msg}") from None
     matches = (pattern.search(composed(path).replace("\\", "/")) for path in paths)
-    patients = [(match and match[min(pattern.groups, 1)]) or "" for match in matches]
+    capture = 1 if pattern.groups else 0  # the first bracket, or else the whole match
+    patients = [(match[capture] or "") if match else "" for match in matches]
     if "" in patients:
         _log.warning("%s: groupPattern finds no patient in %r", source, paths[patients.index("")])
         problem = "data.parameters.groupPattern finds no patient in the path of a picture"
@@ -195,15 +205,15 @@ def checked(listing: Listing, rows: Array, threads: int, *, is_member: bool) -> 
         return [_check(source, pictures, row) for row in rows[start : start + _CHUNK]]
 
     with ThreadPoolExecutor(threads) as pool:  # an error cancels the chunks that have not begun
-        results = [each for chunk in pool.map(check_some, range(0, len(rows), _CHUNK)) for each in chunk]
-    unreadable = np.flatnonzero([isinstance(each, str) for each in results])
+        results = [result for chunk in pool.map(check_some, range(0, len(rows), _CHUNK)) for result in chunk]
+    unreadable = np.flatnonzero([isinstance(result, str) for result in results])
     for at in unreadable[:_MAX_NAMED]:
         _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[rows[at]]), results[at])
     if len(unreadable) > _MAX_NAMED:
         _log.warning("%s: %d further files are left out", source, len(unreadable) - _MAX_NAMED)
-    lossy = {row: each for row, each in zip(rows, results, strict=True) if isinstance(each, Conversion) and each.losses}
-    _log_losses(source, pictures, lossy)
-    notes, warnings = described([each for each in results if isinstance(each, Conversion)], tells_range=not is_member)
+    conversions = [(row, result) for row, result in zip(rows, results, strict=True) if isinstance(result, Conversion)]
+    _log_losses(source, pictures, {row: conversion for row, conversion in conversions if conversion.losses})
+    notes, warnings = described([conversion for _, conversion in conversions], tells_range=not is_member)
     return Checked(unreadable=rows[unreadable], notes=notes, warnings=warnings)
 
 

@@ -32,9 +32,10 @@ _SAMPLE: Final = 200
 
 
 def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, str | None]:
-    """Return the keys of file, label and patient; raise `ClientError` if one is not known."""
-    uses_group = settings.group is not None and settings.group_pattern is None
-    group = records.key(settings.group, "group") if settings.group is not None and uses_group else None
+    """Return the normalised names of the columns of file, label and patient; raise `ClientError` if one is unclear."""
+    group = None
+    if settings.group is not None and settings.group_pattern is None:
+        group = records.key(settings.group, "group")
     if settings.file is not None:
         file = records.key(settings.file, "file")
     elif len(candidates := _file_columns(records)) == 1:
@@ -44,10 +45,11 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
     user = None if settings.user is None else records.key(settings.user, "user")
     split = records.split_key(is_optional=True)
     others = [key for key in records.keys if key not in (file, group, user, split)]
+    label_candidates = [key for key in others if key in LABEL_NAMES] or others
     if settings.label is not None:
         label = records.key(settings.label, "label")
-    elif len(candidates := [key for key in others if key in LABEL_NAMES] or others) == 1 and records.has_names:
-        label = candidates[0]
+    elif len(label_candidates) == 1 and records.has_names:
+        label = label_candidates[0]
     else:
         raise records.lacks("that is plainly the label", "name it in data.parameters.label")
     if label in (file, group):
@@ -56,12 +58,16 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
 
 
 def _file_columns(records: Records) -> list[str]:
+    """Return the columns that seem to name the images: by their content, and among several or none by their name."""
+
     def has_paths(key: str) -> bool:
-        cells = records.texts(key, 20)
-        return 2 * sum(PurePosixPath(cell.strip()).suffix.lower() in SUFFIXES for cell in cells) > len(cells)
+        cells = records.texts(key, most=20)
+        num_paths = sum(PurePosixPath(cell.strip()).suffix.lower() in SUFFIXES for cell in cells)
+        return num_paths > len(cells) / 2
 
     by_content = list(filter(has_paths, records.keys))
-    return [key for key in by_content or records.keys if key in FILE_NAMES] or by_content
+    by_name = [key for key in by_content or records.keys if key in FILE_NAMES]
+    return by_name or by_content
 
 
 def locate(table: Path, names: Sequence[str]) -> tuple[Path, list[str]]:
@@ -81,13 +87,15 @@ def locate(table: Path, names: Sequence[str]) -> tuple[Path, list[str]]:
 
     folders = [table.parent]
     if not has_some(table.parent):
-        folders = [each for each in sorted(table.parent.glob("[!.]*/")) if has_some(each)]
-        folders = [each for each in folders if each.name == table.stem] or folders
+        folders = [folder for folder in sorted(table.parent.glob("[!.]*/")) if has_some(folder)]
+        named_like_table = [folder for folder in folders if folder.name == table.stem]  # train/ for train.csv
+        folders = named_like_table or folders
     if len(folders) != 1:
         problem = "names pictures that several folders have" if folders else "names no picture that exists"
         problem += "; write each path from the table's folder, or correct data.parameters.file"
         raise ColumnError(f"{table}: {problem}", f"its table {problem}")
-    return folders[0], [finder.find(str(folders[0]), name) or name for name in names]
+    (root,) = folders
+    return root, [finder.find(str(root), name) or name for name in names]
 
 
 class _Finder:
@@ -100,9 +108,10 @@ class _Finder:
         if os.path.isfile(os.path.join(folder, name)):  # noqa: PTH113, PTH118 - Path takes longer than the call
             return name
         path = PurePosixPath()
-        for step in PurePosixPath(name.replace("\\", "/")).parts:
-            entries = [step] if step in ("/", "..") else self._entries(Path(folder, path)).get(_loose(step), [])
-            entries = [each for each in entries if composed(each) == composed(step)] or entries
+        for part in PurePosixPath(name.replace("\\", "/")).parts:
+            similar = [part] if part in ("/", "..") else self._entries(Path(folder, path)).get(_loose(part), [])
+            exact = [entry for entry in similar if composed(entry) == composed(part)]
+            entries = exact or similar
             if len(entries) != 1:
                 return None
             path /= entries[0]
@@ -114,6 +123,7 @@ def _loose(name: str) -> str:
 
 
 def _entries(folder: Path) -> dict[str, list[str]]:
+    """Return a folder's entries by their `_loose` names; an image also by its name without the suffix."""
     entries: dict[str, list[str]] = {}
     with suppress(OSError, ValueError):  # its pictures then count as unreadable
         for entry in folder.iterdir():

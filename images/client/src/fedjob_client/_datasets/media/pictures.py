@@ -68,7 +68,8 @@ def read_pictures(
                 pixels = image.width * image.height
                 if pixels <= MAX_PIXELS:
                     plain = image.convert("RGB" if channels == 3 else "L")
-                    if is_inverted or (is_inverted is None and float(np.median(np.asarray(plain))) > 127):
+                    inverts = _is_mostly_light(plain) if is_inverted is None else is_inverted
+                    if inverts:
                         plain = ImageOps.invert(plain)
                     if writing:
                         plain = plain.crop(_frame(plain, writing))
@@ -81,6 +82,10 @@ def read_pictures(
     return rows
 
 
+def _is_mostly_light(image: Any) -> bool:
+    return float(np.median(np.asarray(image))) > 127
+
+
 def _frame(image: Any, writing: float) -> tuple[int, int, int, int]:
     """Return the part of a picture whose side the writing fills to about this share; it may go beyond the edges."""
     ink = np.argwhere(np.asarray(image.convert("L")) > INK)
@@ -90,7 +95,8 @@ def _frame(image: Any, writing: float) -> tuple[int, int, int, int]:
     top, left = ink.min(axis=0)
     bottom, right = ink.max(axis=0) + 1
     longest = max(bottom - top, right - left)
-    if 0.85 < longest / min(image.size) / writing < 1.15:
+    filled_share = longest / min(image.size)
+    if 0.85 < filled_share / writing < 1.15:
         return whole
     x = (left + right) / 2
     y = (top + bottom) / 2
@@ -110,7 +116,10 @@ def parse_size(text: str | None, data_name: str | None) -> tuple[int, int, int]:
         remedy = "give height, width and channels, as in ?size=224x224x3 or --image-size 224x224x3"
         raise ValueError(f"the size of the pictures of {data_name or 'this trainer'} is not known; {remedy}")
     parts = text.lower().split("x")
-    numbers = [int(part) for part in parts if part.isascii() and part.isdigit() and 0 < len(part) < 6]
-    if len(numbers) != len(parts) or len(parts) not in (2, 3) or 0 in numbers or numbers[2:] not in ([], [1], [3]):
-        raise ValueError(f"{text!r} is not HEIGHTxWIDTH, such as 28x28 or 32x32x3")
-    return numbers[0], numbers[1], numbers[2] if len(numbers) == 3 else 1
+    if len(parts) == 2:
+        parts.append("1")  # grey
+    if len(parts) == 3 and all(part.isascii() and part.isdigit() and len(part) < 6 for part in parts):
+        height, width, channels = map(int, parts)
+        if height > 0 and width > 0 and channels in (1, 3):
+            return height, width, channels
+    raise ValueError(f"{text!r} is not HEIGHTxWIDTH, such as 28x28 or 32x32x3")

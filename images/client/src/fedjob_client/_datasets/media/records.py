@@ -2,7 +2,8 @@
 
 The readers of both data sets use `Records` to find columns by their *keys*, the normalised names, and to read label,
 patient, user and split. At a site with a policy, its `Offer` hides the columns that are withheld. Errors may reach the
-coordinator, so cells are quoted only in the site's log.
+coordinator, so cells are quoted only in the site's log. A *member* is a client at such a site, and a *grid* is a file's
+raw cells.
 """
 
 import logging
@@ -42,7 +43,9 @@ from fedjob_protocol._tables.summary import Kind
 
 LABEL_NAMES: Final = ("label", "labels", "class", "class_name", "category", "target", "diagnosis")
 _MAY_QUOTE: Final = re.compile(r"""(?<![a-z])['"]|cannot be read|Error|is a folder, in which""")
+"""Finds messages that may contain a cell: those with quotation marks, or with the text of another error."""
 _SEVERAL: Final = "[]"
+"""Stands in for a list or an object of JSONL, so that `_LIST` finds it."""
 _LIST: Final = r'^(\[(\]|".*"\]|\d+(, \d+)*\])|\{".*\})$'
 """A list or an object as JSON."""
 
@@ -64,9 +67,16 @@ class _Cells:
 
 def _delimiter_of_names(source: Path | bytes, names: frozenset[str]) -> str | None:
     """Return the delimiter if the first line has one of the names. Prose below it would mislead a guess."""
-    first = (unpacked_start(source).decode("utf-8-sig", errors="replace").splitlines() or [""])[0]
-    delimiters = (at for at in ",\t;|" if not names.isdisjoint(name_key(cell.strip('" ')) for cell in first.split(at)))
-    return max(delimiters, key=first.count, default=None) if first.replace("\t", "").isprintable() else None
+    lines = unpacked_start(source).decode("utf-8-sig", errors="replace").splitlines()
+    first_line = lines[0] if lines else ""
+    is_binary = not first_line.replace("\t", "").isprintable()
+    if is_binary:
+        return None
+
+    def reveals_a_name(delimiter: str) -> bool:
+        return any(name_key(cell.strip('" ')) in names for cell in first_line.split(delimiter))
+
+    return max(filter(reveals_a_name, ",\t;|"), key=first_line.count, default=None)
 
 
 class Records:
@@ -95,7 +105,7 @@ class Records:
         self._offer = offer
         self._expected = frozenset(name_key(name) for name in names if name is not None)
         self._ignored = frozenset(map(name_key, settings.ignore))
-        # A text that begins with "Total" is no row of totals.
+        # The reader must not guess rows to skip: a text that begins with "Total" is no row of totals.
         self._settings = settings.model_copy(
             update={"subheader": settings.subheader or 0, "footer": settings.footer or 0}
         )
@@ -103,15 +113,17 @@ class Records:
         self._sources = {
             name_key(name): name_key(rule.source) for name, rule in settings.recode.items() if rule.source is not None
         }
+        """For each column that ``recode`` renames: its key in the file, by its new key."""
         self._lines: JsonLines | None = None
-        with self._discreetly():
+        with self._errors_without_cells():
             self._grid = self._read(source, nested)
         renamed = {source: key for key, source in self._sources.items()}
         file_keys = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
-        self._all = [renamed.get(key, "" if key in self._sources else key) for key in file_keys]
+        self._all_keys = [renamed.get(key, "" if key in self._sources else key) for key in file_keys]
+        """The key of each column after renaming; empty for one whose name a renamed column has taken."""
         strict = offer.strict if offer else None
-        self.keys = [key for key in self._all if key not in self._ignored and (not strict or strict.shows(key))]
-        """Of the columns that the job may use."""
+        self.keys = [key for key in self._all_keys if key not in self._ignored and (not strict or strict.shows(key))]
+        """The keys of the columns that the job may use."""
 
     def _read(self, source: Path | bytes, nested: Iterable[str]) -> Grid:
         if (lines := json_lines(source, self._settings.encoding)) is not None:
@@ -137,8 +149,10 @@ class Records:
         """Return the key of a column; raise `ColumnError` if the file lacks it, or withholds it."""
         # A site may withhold its patients from jobs, and still keep their examples together.
         is_chosen_by_job = self._offer is not None and role in self._offer.chosen
-        known = self._all if role in ("group", "user", "split") and not is_chosen_by_job else self.keys
-        if (key := name_key(name)) not in known:
+        may_be_withheld = role in ("group", "user", "split") and not is_chosen_by_job
+        known = self._all_keys if may_be_withheld else self.keys
+        key = name_key(name)
+        if key not in known:
             near = near_names(key, self.keys) if self.has_names else []
             remedy = f"if you mean {near[0]!r}, correct" if near else "correct"
             raise self.lacks(f"{key!r} for the {role}", f"{remedy} data.parameters.{role}")
@@ -149,7 +163,9 @@ class Records:
     @property
     def has_names(self) -> bool:
         """False if the names may be the cells of the first example."""
-        return not self._grid.header or bool(self._settings.columns) or not self._expected.isdisjoint(self._all)
+        are_from_a_line = bool(self._grid.header) and not self._settings.columns
+        has_expected_name = not self._expected.isdisjoint(self._all_keys)
+        return has_expected_name or not are_from_a_line
 
     @property
     def may_tell_names(self) -> bool:
@@ -170,12 +186,12 @@ class Records:
         """Return a function from a row to its values in some columns. Only a table has them in memory."""
         if self._lines is not None:
             return self._lines.of({key: self._sources.get(key, key) for key in keys})
-        return _Cells({key: self._grid.columns[self._all.index(key)] for key in keys})
+        return _Cells({key: self._grid.columns[self._all_keys.index(key)] for key in keys})
 
     def texts(self, key: str, most: int | None = None) -> list[str]:
         """Return the first cells of a column, or all."""
         if self._lines is None:
-            return list(map(text_of, self._grid.columns[self._all.index(key)][:most].to_pylist()))
+            return list(map(text_of, self._grid.columns[self._all_keys.index(key)][:most].to_pylist()))
         return [text_of(row[key]) for row in islice(self.cells([key]), most)]
 
     def labelled(self, label: str | None, notes: Sequence[str]) -> tuple[Table, Column | None]:
@@ -183,17 +199,18 @@ class Records:
         only = frozenset([] if label is None else [label])
         wanted = Wanted(only=only, categorical=only, ignored=self._ignored, allows_idle_rules=label is None)
         wanted = self._offer.limited(wanted) if self._offer else wanted
-        grid = self._filled(label)
-        with self._discreetly():
+        grid = self._grid_with(label)
+        with self._errors_without_cells():
             table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])
-        if label is not None and table.columns[label].kind is not Kind.CATEGORY:
-            raise ColumnError(f"{self.name}: column {label!r} is empty; name another label", "its label is empty")
         if label is None:
             return table, None
         column = table.columns[label]
-        spellings, cells = distinct(grid.columns[self._all.index(label)])
+        if column.kind is not Kind.CATEGORY:
+            raise ColumnError(f"{self.name}: column {label!r} is empty; name another label", "its label is empty")
+        spellings, spelling_of_row = distinct(grid.columns[self._all_keys.index(label)])
         table = replace(table, warnings=(*table.warnings, *merged_codes(spellings.to_pylist())))
-        if len(np.unique(cells[column.values >= 0])) > len(column.levels):
+        has_label = column.values >= 0
+        if len(np.unique(spelling_of_row[has_label])) > len(column.levels):
             note = "labels that are spelt differently, such as Cat and cat, count as one class (data.parameters.recode)"
             table = replace(table, notes=(*table.notes, note))
         return table, column
@@ -203,16 +220,17 @@ class Records:
         cells = self._recoded_texts(key)
         patients = list(map(value_key, cells))
         missing_values = self._settings.missing_values
-        gaps = {"", *(GAPS if missing_values is None else map(value_key, missing_values))}
-        if (row := next((row for row, patient in enumerate(patients) if patient in gaps), None)) is not None:
-            problem = f"no patient in column {key!r}, so it cannot be kept with the others; fill it in"
-            raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
+        missing_keys = {"", *(GAPS if missing_values is None else map(value_key, missing_values))}
+        for row, patient in enumerate(patients):
+            if patient in missing_keys:
+                problem = f"no patient in column {key!r}, so it cannot be kept with the others; fill it in"
+                raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
         return keys_of(patients)
 
     def split_key(self, *, is_optional: bool) -> str | None:
         """Return the key of the column that ``split`` names; raise `ColumnError` if the file has to have it."""
         name = self._settings.split
-        if name is None or (is_optional and name_key(name) not in self._all):
+        if name is None or (is_optional and name_key(name) not in self._all_keys):
             return None
         return self.key(name, "split")
 
@@ -225,10 +243,10 @@ class Records:
         return given_split(key, self._recoded_texts(key), self.name, self.line_of)
 
     def _recoded_texts(self, key: str) -> list[str]:
-        grid = self._filled(key)
-        with self._discreetly():
-            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
-        return list(grid.columns[self._all.index(key)].cast(pa.string()).fill_null("").to_pylist())
+        grid = self._grid_with(key)
+        with self._errors_without_cells():
+            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), notes=[])
+        return list(grid.columns[self._all_keys.index(key)].cast(pa.string()).fill_null("").to_pylist())
 
     def users(self, name: Cell | None, others: Iterable[str | None]) -> Array | None:
         """Return a hash of each row's user, from a column that is none of the ``others``; raise `ClientError`."""
@@ -236,28 +254,32 @@ class Records:
             return None
         if (key := self.key(name, "user")) in others:
             raise SettingsError(f"data.parameters.user: column {key!r} has another role too; name another")
-        grid = self._filled(key)
-        with self._discreetly():
-            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), [])
-            return user_keys(grid, self._all.index(key), self._settings)
+        grid = self._grid_with(key)
+        with self._errors_without_cells():
+            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), notes=[])
+            return user_keys(grid, self._all_keys.index(key), self._settings)
 
-    def _filled(self, key: str | None) -> Grid:
-        """Return the grid with the cells of a column, which has single values."""
+    def _grid_with(self, key: str | None) -> Grid:
+        """Return the grid with a column's cells, which that of JSONL lacks; raise `ColumnError` if one is a list."""
         if key is None:
             return self._grid
-        place = self._all.index(key)
+        place = self._all_keys.index(key)
         cells = self._grid.columns[place]
         if self._lines is not None:
             values = (row[key] for row in self.cells([key]))
-            cells = pa.array((_SEVERAL if isinstance(at, list | dict) else text_of(at) for at in values), pa.string())
-        if is_text(cells) and (row := pc.index(pc.match_substring_regex(cells, _LIST), True).as_py()) >= 0:
-            problem = f"several values in column {key!r}; expected one"
-            raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
+            texts = (_SEVERAL if isinstance(value, list | dict) else text_of(value) for value in values)
+            cells = pa.array(texts, pa.string())
+        if is_text(cells):
+            is_list = pc.match_substring_regex(cells, _LIST)
+            row = pc.index(is_list, True).as_py()  # -1 if there is none
+            if row >= 0:
+                problem = f"several values in column {key!r}; expected one"
+                raise ColumnError(f"{self.name}: line {self.line_of(row)} has {problem}", f"an example has {problem}")
         return self._grid.changed(place, cells)
 
     @contextmanager
-    def _discreetly(self) -> Iterator[None]:
-        """Keep a message that may quote a cell in the log."""
+    def _errors_without_cells(self) -> Iterator[None]:
+        """Log an error that may quote a cell, and raise one without it instead."""
         try:
             yield
         except RefusedError:

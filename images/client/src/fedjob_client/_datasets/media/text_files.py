@@ -3,6 +3,7 @@
 This is the entry of the data set ``texts``, for JSONL, tables and plain lines. `list_texts` checks every example, and
 returns a `Listing` with labels and hashes; `read_texts` returns the inputs of a prediction. A file's *form* maps roles,
 such as prompt and answer, to its columns. A *member* is a site whose policy limits the columns, through an `Offer`.
+``offer.chosen`` has the parameters that the job has set. A column's *key* is its normalised name.
 """
 
 import logging
@@ -63,9 +64,10 @@ def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExample
     if isinstance(path, Path) and _has_plain_lines(path, settings, [*named.values()]):
         listing = _plain_lines(path, settings)
         return LazyExamples(listing.read, np.arange(listing.table.rows))
-    records = Records(path, settings, None, [*named.values(), *USUAL_NAMES], ESSENTIAL)
+    records = Records(path, settings, offer=None, names=[*named.values(), *USUAL_NAMES], nested=ESSENTIAL)
     form = with_companions({role: key for role, key in named.items() if key in records.keys}, records.keys)
-    if not form.keys() - {"answer"}:
+    has_inputs = bool(form.keys() - {"answer"})
+    if not has_inputs:
         form = usual_form(records.keys, has_label=settings.label is not None, needs_answer=False) or {}
     if not form:
         raise records.lacks(f"{next(iter(named.values()), 'text')!r} with the inputs", "rename its column")
@@ -81,9 +83,11 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
     """
     named = named_form(settings)
     roles = [settings.label, settings.group, settings.user, settings.split]
-    if not named and all(name is None for name in roles) and _has_plain_lines(path, settings, []):
+    names_a_column = bool(named) or any(name is not None for name in roles)
+    if not names_a_column and _has_plain_lines(path, settings, names=[]):
         return _plain_lines(path, settings)
-    records = Records(path, settings, offer, [*(named.values() or USUAL_NAMES), *roles], ESSENTIAL)
+    content_names = named.values() or USUAL_NAMES
+    records = Records(path, settings, offer, names=[*content_names, *roles], nested=ESSENTIAL)
     form = _form(records, settings, is_member=offer is not None)
     label = None if settings.label is None else records.key(settings.label, "label")
     group = None if settings.group is None else records.key(settings.group, "group")
@@ -95,7 +99,8 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
             _refuse_identifiers(records, form[role], role)
     read = Examples(records.cells([records.key(key, role) for role, key in form.items()]), form)
     keys, is_usable = _scan(read, records.rows, records.name, records.line_of, settings.max_characters)
-    if len(empty := np.flatnonzero(~is_usable)):
+    empty = np.flatnonzero(~is_usable)
+    if len(empty):
         lines = shortened([records.line_of(int(row)) for row in empty[:6]], 5)
         _log.warning("%s: %d examples have no text or no answer; the first are in lines %s", path, len(empty), lines)
     notes = [f"the {role} is column {key!r} (data.parameters)" for role, key in form.items() if role not in named]
@@ -104,7 +109,7 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
     table = replace(table, users=records.users(settings.user, [label, group, *form.values()]))
     split = records.split_key(is_optional=only_held_out)
     used = [*form.values(), *(name_key(name) for name in roles if name is not None)]
-    essential = () if "text" in form else ESSENTIAL
+    essential = () if "text" in form else ESSENTIAL  # columns such as `system` matter only for prompts and chats
     seeks_split = split is None and not only_held_out
     table = with_unused_columns(table, records, used, seeks_split=seeks_split, essential=essential)
     if read.unused_keys:
@@ -117,7 +122,10 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
 
 
 def _form(records: Records, settings: TextsParameters, *, is_member: bool) -> dict[str, str]:
-    """Return the keys of the columns with the content, by role. A member that names some offers no others."""
+    """Return the keys of the columns with the content, by role.
+
+    A column of context or tools joins those that the parameters name, except at a member, which has not offered it.
+    """
     named = {role: records.key(name, role) for role, name in named_form(settings).items()}
     if named:
         roles = {name_key(name) for name in (settings.group, settings.user, settings.split) if name is not None}
@@ -131,16 +139,20 @@ def _form(records: Records, settings: TextsParameters, *, is_member: bool) -> di
 def _refuse_identifiers(records: Records, key: str, role: str) -> None:
     """Refuse a column of names or dates that only the job calls a text."""
     filled = [text for text in records.texts(key, MAX_LEVELS) if text.strip()]
-    variety = [*dict.fromkeys(filled)], len({*filled}), len(filled)
-    if filled and (kind_by_form(key, *variety) or kind_by_variety(*variety)) in (Kind.DATE, Kind.IDENTIFIER):
+    if not filled:
+        return
+    distinct = list(dict.fromkeys(filled))
+    kind = kind_by_form(key, distinct, len(distinct), len(filled))
+    kind = kind or kind_by_variety(distinct, len(distinct), len(filled))
+    if kind in (Kind.DATE, Kind.IDENTIFIER):
         remedy = f"if it has none, name it as {role} in the site's policy"
         raise RefusedError(f"data: column {key!r} has identifiers or dates, which a job cannot use; {remedy}")
 
 
 def _scan(
-    read: Iterable[Example], rows: int, name: str, line_of: Callable[[int], int], most: int
+    read: Iterable[Example], rows: int, name: str, line_of: Callable[[int], int], max_characters: int
 ) -> tuple[Array, Array]:
-    """Return the key of each example, and whether it can be learnt from."""
+    """Return a hash of each example, and whether it can be learnt from."""
     keys = np.empty(rows, np.uint64)
     is_usable = np.empty(rows, bool)
     examples = iter(read)
@@ -151,8 +163,8 @@ def _scan(
             raise ColumnError(f"{name}: line {line_of(row)} {error}", f"an example {error}") from None
         parts = parts_of(example)
         size = sum(map(len, parts))
-        if size > most:
-            limit = f"the limit is {most:,}; divide it, or raise data.parameters.maxCharacters"
+        if size > max_characters:
+            limit = f"the limit is {max_characters:,}; divide it, or raise data.parameters.maxCharacters"
             problem = f"{name}: line {line_of(row)} has {size:,} characters"
             raise ColumnError(f"{problem}, {limit}", f"an example has too many characters, {limit}")
         keys[row] = key_of("\0".join(parts).replace("\r\n", "\n"))
@@ -163,19 +175,23 @@ def _scan(
 def _has_plain_lines(path: Path, settings: TextsParameters, names: list[str]) -> bool:
     """Return whether a file has a text in each line, although tables are called ``.txt`` too."""
     is_table = settings.columns or settings.header or settings.delimiter
-    if is_table or not path.name.lower().removesuffix(".gz").endswith(".txt") or not path.is_file():
+    is_txt = path.name.lower().removesuffix(".gz").endswith(".txt")
+    if is_table or not is_txt or not path.is_file():
         return False
     with naming(str(path)):
         if json_lines(path, settings.encoding):
             return False
-        first = start_of(in_utf8(path, settings.encoding)).decode(errors="replace").partition("\n")[0]
-    return {*names, *USUAL_NAMES}.isdisjoint(name_key(cell.strip('"\r')) for cell in re.split("[\t,;|]", first))
+        first_line, _, _ = start_of(in_utf8(path, settings.encoding)).decode(errors="replace").partition("\n")
+    first_keys = (name_key(cell.strip('"\r')) for cell in re.split("[\t,;|]", first_line))
+    has_header = any(key in names or key in USUAL_NAMES for key in first_keys)
+    return not has_header
 
 
 def _plain_lines(path: Path, settings: TextsParameters) -> Listing:
     with naming(str(path)):
         lines = Lines(in_utf8(path, settings.encoding))
-        if not (rows := sum(1 for _ in lines)):
+        rows = sum(1 for _ in lines)
+        if not rows:
             raise DataError("is empty; expected a text in each line")
     line_of = lines.numbers.__getitem__
     notes = ("each line is taken for a text (data.parameters.header)",)

@@ -2,7 +2,7 @@
 
 An example of the data set ``texts`` is a plain text, a prompt with its answer, or a chat. A file's *form* maps these
 roles to its columns, such as ``{"prompt": "instruction", "answer": "output"}``. It comes from ``data.parameters``, or
-else from the usual column names.
+else from the usual column names. ``keys`` are the normalised names of a file's columns.
 """
 
 import json
@@ -59,7 +59,7 @@ def named_form(settings: TextsParameters) -> dict[str, Cell]:
 
 def usual_form(keys: Collection[str], *, has_label: bool, needs_answer: bool) -> dict[str, str] | None:
     """Return the columns by role, if a file has the usual names for them."""
-    forms = [form for form in _USUAL if "text" in form or not has_label]
+    forms = [form for form in _USUAL if "text" in form or not has_label]  # only plain texts can have a label
     if not needs_answer:
         forms += [{"prompt": form["prompt"]} for form in forms if "prompt" in form]
     form = next((form for form in forms if all(name in keys for name in form.values())), None)
@@ -89,7 +89,7 @@ class Examples:
     cells: _Rows
     form: Mapping[str, str]
     unused_keys: set[str] = field(default_factory=set)
-    """Of the messages that have been read."""
+    """The fields that were left out of the chat messages read so far."""
 
     def __call__(self, row: int) -> Example:
         return self._example(self.cells(row))
@@ -111,14 +111,15 @@ class Examples:
 def _text(value: object, key: str) -> str:
     if isinstance(value, list | dict):
         raise NoExampleError(f"has several values in column {key!r}; expected a text, or name the column as messages")
-    return "" if value != value else text_of(value)  # noqa: PLR0124 - pandas writes NaN for a gap
+    is_nan = value != value  # noqa: PLR0124 - pandas writes NaN for a missing value
+    return "" if is_nan else text_of(value)
 
 
 def parts_of(example: Example) -> list[str]:
     """Return all texts of an example."""
     if isinstance(example, list):
         tools = [message[key] for message in example for key in ("tools", "tool_calls") if key in message]
-        return [message["content"] for message in example] + [json.dumps(each, ensure_ascii=False) for each in tools]
+        return [message["content"] for message in example] + [json.dumps(tool, ensure_ascii=False) for tool in tools]
     return [example] if isinstance(example, str) else [*example]
 
 
@@ -127,4 +128,5 @@ def teaches(example: Example) -> bool:
     if isinstance(example, list):
         answers = (message for message in example if message["role"] == "assistant")
         return any(answer["content"].strip() or "tool_calls" in answer for answer in answers)
-    return bool((example if isinstance(example, str) else example.answer).strip())
+    target = example if isinstance(example, str) else example.answer
+    return bool(target.strip())

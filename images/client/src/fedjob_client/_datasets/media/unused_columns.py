@@ -2,6 +2,7 @@
 
 Most get a note. A column gets a warning if leaving it out probably spoils the result: one that marks test rows, or one
 that belongs to the examples, such as a system prompt. At a site with a policy, only the log has the names.
+A column's *key* is its normalised name, and a *side* of a split is training, validation or test.
 """
 
 import logging
@@ -46,12 +47,12 @@ def with_unused_columns(
             "a column seems to mark test rows, but any row may be trained on", [split_column], records
         )
         warnings.append(f"{problem}; name it as split in the site's policy, or list it in ignore")
-        split_column = None
-    lacking = [key for key in unused if key in essential and _has_values(records, key)]
-    if lacking:
-        problem = naming_keys("columns that seem to belong to the examples are not used", lacking, records)
+        split_column = None  # the table would carry its name out of the site
+    unused_essential = [key for key in unused if key in essential and _has_values(records, key)]
+    if unused_essential:
+        problem = naming_keys("columns that seem to belong to the examples are not used", unused_essential, records)
         warnings.append(f"{problem}; work them into the prompts or chats, or list them in data.parameters.ignore")
-    if others := [key for key in unused if key not in lacking]:
+    if others := [key for key in unused if key not in unused_essential]:
         notes.append(naming_keys("columns that are not used", others, records) + " (data.parameters.ignore)")
     return replace(table, notes=tuple(notes), warnings=tuple(warnings), split_column=split_column)
 
@@ -66,7 +67,7 @@ def naming_keys(finding: str, keys: Collection[str], records: Records) -> str:
 
 
 def _coded_splits(records: Records, keys: Iterable[str]) -> Iterator[str]:
-    """Yield a warning for each column that seems to state a split in codes."""
+    """Yield a warning for each column that seems to state a split in codes, such as 0 and 1."""
     for key in filter(has_split_title, keys):
         if sides := guessed_sides(key, records.texts(key)):
             _log.info("%s: the codes of column %r may mean %s", records.name, key, sides)
