@@ -60,7 +60,8 @@ class LazyModel(BaseModel):
         schema = handler(core_schema)
         properties = handler.resolve_ref_schema(schema).get("properties", {})
         for name, description in field_descriptions(cls).items():
-            for key in {name, cls.model_fields[name].alias} & properties.keys():
+            spellings = {name, cls.model_fields[name].alias}
+            for key in spellings & properties.keys():
                 properties[key] = {**properties[key], "description": description}
         return schema
 
@@ -81,7 +82,10 @@ class _SignatureOnDemand:
     """Builds a model when `inspect.signature` asks, which would otherwise show the fields of a base class."""
 
     def __get__(self, instance: object, model: type[LazyModel]) -> inspect.Signature:
-        if instance is not None or model.model_rebuild(raise_errors=False) is False:
+        if instance is not None:
+            raise AttributeError("__signature__")
+        has_failed = model.model_rebuild(raise_errors=False) is False  # None means that it was built already
+        if has_failed:
             raise AttributeError("__signature__")
         return model.__signature__  # the build has replaced this descriptor
 

@@ -2,6 +2,9 @@
 
 Every error answer is ``application/problem+json`` (RFC 9457) whose ``code`` is an `ErrorCode`. Programs branch on it;
 ``detail`` is for people.
+
+Some codes speak of a *term*, a number that rises whenever another operator or leading aggregator takes over a job, or
+of a *base*, the committed model that a round starts from.
 """
 
 from collections.abc import Sequence
@@ -110,7 +113,7 @@ class ErrorCode(StrEnum):
     # Storage
     STORAGE_FULL = "storage-full", HTTPStatus.INSUFFICIENT_STORAGE, True
     """The program cannot write to its disk, usually because the disk is full."""
-    # Simple forms
+    # Conflicts with work in progress
     TRAINING_IN_PROGRESS = "training-in-progress", HTTPStatus.CONFLICT
     """The request is not possible while a training, a training session or a job is running."""
 
@@ -184,4 +187,5 @@ def backoff_seconds(failures: int, first: float, most: float) -> float:
     Requests retry with tenacity. The state machines cannot, since they have neither clock nor random numbers. Nor can
     the operator's loop, which counts failures across its passes, also in virtual time.
     """
-    return min(first * 2.0 ** min(failures - 1, 30), most)
+    doublings = min(failures - 1, 30)  # limited, so that the power cannot overflow
+    return min(first * 2.0**doublings, most)

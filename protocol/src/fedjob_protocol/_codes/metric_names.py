@@ -8,15 +8,20 @@ from fedjob_protocol.wire import MAX_METRICS
 
 
 def foremost(names: Iterable[str], first: str | None = None) -> list[str]:
-    """Return the names that fit into a message. Numbered series, such as the cells of a matrix, give way to others."""
+    """Return the names that fit into a message. If there are too many, choose the most important, led by ``first``.
+
+    Names that differ only in their numbers form a *series*, such as ``cell_0_0`` and ``cell_0_1``. The longest series
+    is dropped first.
+    """
     all_names = list(names)
     if len(all_names) <= MAX_METRICS:
         return all_names
     series = {name: re.sub(r"\d+", "#", name) for name in all_names}
-    sizes = Counter(series.values())
+    series_lengths = Counter(series.values())
 
     def rank(name: str) -> tuple[bool, int, bool]:
-        return name != first, sizes[series[name]], not (is_loss(name) or name == "accuracy")
+        is_standard = is_loss(name) or name == "accuracy"
+        return name != first, series_lengths[series[name]], not is_standard  # False sorts before True
 
     return sorted(all_names, key=rank)[:MAX_METRICS]
 

@@ -32,10 +32,6 @@ class Trait(Flag):
     """A program may report it as the reason why it ended."""
 
 
-_PERMANENT = Trait.PERMANENT
-_FIX = Trait.ACTIONABLE
-
-
 class Reason(StrEnum):
     """Reasons of conditions and phases. Each has a description, what to do about it, and the traits."""
 
@@ -184,7 +180,7 @@ class Reason(StrEnum):
         "Unschedulable",
         "No node has room for a pod; see the scheduler's message.",
         "Lower the requests in `template` or `gpus`, or add nodes or tolerations.",
-        _FIX | Trait.NO_ROOM,
+        Trait.ACTIONABLE | Trait.NO_ROOM,
     )
     GPU_UNAVAILABLE = (
         "GpuUnavailable",
@@ -193,7 +189,7 @@ class Reason(StrEnum):
             "Wait for a free GPU, request fewer `gpus`, use `clientPods: PerRound`, or an image whose trainer uses "
             "GPUs. `device: Auto` also works without a GPU. See the guide to GPUs."
         ),
-        _FIX | Trait.NO_ROOM | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.NO_ROOM | Trait.REPORTED,
     )
     GPU_UNUSED = (
         "GpuUnused",
@@ -204,7 +200,7 @@ class Reason(StrEnum):
         "QuotaExceeded",
         "The namespace's quota does not allow another pod, or a PersistentVolumeClaim, Secret or Service for it.",
         "Raise the quota that the message names, free some of it, or use fewer clients or lower requests.",
-        _FIX | Trait.NO_ROOM,
+        Trait.ACTIONABLE | Trait.NO_ROOM,
     )
     IMAGE_PULL_FAILED = (
         "ImagePullFailed",
@@ -213,7 +209,7 @@ class Reason(StrEnum):
             "Correct the name of the image, or the pull secrets in `template.spec.imagePullSecrets`. On kind, run "
             "`kind load docker-image`."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     CONTAINER_CANNOT_RUN = (
         "ContainerCannotRun",
@@ -222,13 +218,13 @@ class Reason(StrEnum):
             "Build the image `FROM` fedjob's image, or include the program. If the container would run as root, end "
             "its Dockerfile with a numeric `USER`, or set `securityContext.runAsUser` in `template`."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     CONFIG_MISSING = (
         "ConfigMissing",
         "A container's environment needs a Secret, a ConfigMap or a key that does not exist.",
         "Create the Secret, ConfigMap or key in the job's namespace. The pod then starts by itself.",
-        _FIX,
+        Trait.ACTIONABLE,
     )
     WAITING_FOR_CONTAINER = (
         "WaitingForContainer",
@@ -240,7 +236,7 @@ class Reason(StrEnum):
         "InitContainerFailed",
         "An init container ended with an error.",
         "Correct the init container in `template`, or provide what it lacks; `fedjob logs NAME` has its log.",
-        _FIX,
+        Trait.ACTIONABLE,
     )
     SIDECAR_FAILED = (
         "SidecarFailed",
@@ -249,7 +245,7 @@ class Reason(StrEnum):
             "Correct the sidecar in `template`, or in the webhook that adds it; `fedjob logs NAME` has its log. A "
             "container that is meant to end belongs in `initContainers`."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     VOLUME_UNAVAILABLE = (
         "VolumeUnavailable",
@@ -261,13 +257,13 @@ class Reason(StrEnum):
             "Correct the name of the claim or the StorageClass. `fedjob doctor` shows whether the cluster has a "
             "default StorageClass."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     VOLUME_MOUNT_FAILED = (
         "VolumeMountFailed",
         "A node cannot mount a volume; see the kubelet's message.",
         "Create the missing ConfigMap or Secret, or repair the share or driver. The job continues within two minutes.",
-        _FIX,
+        Trait.ACTIONABLE,
     )
     NODE_UNREACHABLE = (
         "NodeUnreachable",
@@ -276,13 +272,13 @@ class Reason(StrEnum):
             "Restore the node. If it will not return, run `kubectl delete node NODE`, or taint it with "
             "`node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` once you are sure that it is off."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     POD_REFUSED = (
         "PodRefused",
         "The API server or the kubelet refused a pod.",
         "The message has the rule that the pod violates. Change `template`, or ask the owner of the namespace.",
-        _FIX,
+        Trait.ACTIONABLE,
     )
     INVALID_POD_TEMPLATE = (
         "InvalidPodTemplate",
@@ -291,7 +287,7 @@ class Reason(StrEnum):
             "Correct the field in the message; if the job has pods, suspend it first. An administrator can allow what "
             "the Pod Security Standard `restricted` forbids (`jobs.podSecurity`)."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     # Failures of processes
     CLIENT_LOST = (
@@ -320,7 +316,7 @@ class Reason(StrEnum):
             "Check the probes, hooks, `activeDeadlineSeconds` and `command` in `template`. The Events of the pod may "
             "say more: `kubectl get events`."
         ),
-        _FIX,
+        Trait.ACTIONABLE,
     )
     OOM_KILLED = (
         "OOMKilled",
@@ -329,13 +325,13 @@ class Reason(StrEnum):
             "Raise the memory limit in `template`. On one machine, use fewer clients or examples: each client has its "
             "data and a few copies of the model."
         ),
-        _FIX | Trait.NAMES_CAUSE,
+        Trait.ACTIONABLE | Trait.NAMES_CAUSE,
     )
     GPU_OUT_OF_MEMORY = (
         "GpuOutOfMemory",
         "The memory of a GPU is too small for a client's training, even in small batches.",
         "Use fewer clients on this GPU, or stop other programs that use it.",
-        _FIX | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.REPORTED,
     )
     GPU_FAILED = (
         "GpuFailed",
@@ -344,13 +340,13 @@ class Reason(StrEnum):
             "If it happens again, check `nvidia-smi` and the kernel log of the node (`Xid`), and use `device: CPU` "
             "until it is solved."
         ),
-        _FIX | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.REPORTED,
     )
     EVICTED = (
         "Evicted",
         "The cluster has taken a pod away, as in a drain or a node's shutdown, or the pod exceeded its storage limit.",
         "Nothing to do: a pod that the cluster takes away does not count as a failure.",
-        _FIX,
+        Trait.ACTIONABLE,
     )
     FOLDER_IN_USE = (
         "FolderInUse",
@@ -359,13 +355,13 @@ class Reason(StrEnum):
             "The other process may still be stopping. If waiting does not help, stop that process, or use another "
             "folder or volume."
         ),
-        _FIX | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.REPORTED,
     )
     UNSUPPORTED_FORMAT = (
         "UnsupportedFormat",
         "The aggregator's folder has a format that its version of fedjob does not read; nothing in it was changed.",
         "Suspend the job, name the image that wrote the volume in `aggregator.template`, and resume.",
-        _FIX | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.REPORTED,
     )
     DATA_ERROR = (
         "DataError",
@@ -374,7 +370,7 @@ class Reason(StrEnum):
             "Correct the file in the message, or `data`. On a cluster the round is repeated; the job fails after "
             "`maxAttempts` errors."
         ),
-        _FIX | _PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
     )
     TRAINER_ERROR = (
         "TrainerError",
@@ -383,7 +379,7 @@ class Reason(StrEnum):
             "Correct your code: the message has file and line, `fedjob logs NAME` the traceback. On a cluster the "
             "round is repeated with a new trainer; the job fails after `maxAttempts` exceptions."
         ),
-        _FIX | _PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
     )
     TOKEN_SHARED = (
         "TokenShared",
@@ -392,13 +388,13 @@ class Reason(StrEnum):
             "takes part."
         ),
         "If the owner did not start both programs, give the member a new token.",
-        _FIX,
+        Trait.ACTIONABLE,
     )
     REFUSED_BY_SITE = (
         "RefusedBySite",
         "The policy of a client's site does not allow the job or a training; the message names the rule.",
         "Change the job, or ask the owner of the client to change `site.yaml` or the client's options.",
-        _FIX | _PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
     )
     # Failures of rounds
     DEADLINE_EXCEEDED = (
@@ -410,7 +406,7 @@ class Reason(StrEnum):
         "NonFiniteUpdate",
         "A client's update has NaN or infinite values.",
         "Lower `learningRate`, and scale the features.",
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     UPDATE_REFUSED = (
         "UpdateRefused",
@@ -419,7 +415,7 @@ class Reason(StrEnum):
             "`value-out-of-range`: lower `learningRate`. `wrong-shape` or `wrong-names`: the clients have different "
             "models, perhaps because their data have other numbers of features or classes (`data.parameters.classes`)."
         ),
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     STRATEGY_FAILED = (
         "StrategyFailed",
@@ -428,7 +424,7 @@ class Reason(StrEnum):
             "Try a smaller `serverLearningRate`. For your own strategy, see `fedjob logs NAME --role aggregator`. "
             "Committed models are not affected."
         ),
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     TRANSFER_FAILED = (
         "TransferFailed",
@@ -448,7 +444,7 @@ class Reason(StrEnum):
         "InvalidSpec",
         "The manifest contradicts itself.",
         "Correct the field in the message, and start a new job. A pending job on a cluster can also be edited.",
-        _FIX | _PERMANENT | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.PERMANENT | Trait.REPORTED,
     )
     REJECTED_BY_SITE = (
         "RejectedBySite",
@@ -491,7 +487,7 @@ class Reason(StrEnum):
         "ForeignVolume",
         "The aggregator's folder belongs to another job.",
         "Use another `storage.claimName` or `--dir`. To continue the other job, use `storage.continueFrom`.",
-        _FIX | Trait.NO_MODEL | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.NO_MODEL | Trait.REPORTED,
     )
     DIVERGED = (
         "Diverged",
@@ -513,7 +509,7 @@ class Reason(StrEnum):
             "Number the classes from one list, or use the dataset `images`; give all sites the same base model. Then "
             "start a new job."
         ),
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     COLLINEAR_COLUMNS = (
         "CollinearColumns",
@@ -535,7 +531,7 @@ class Reason(StrEnum):
             "Raise `noiseMultiplier` to the value that `fedjob validate` prints, or raise `maxEpsilon`. Only a site "
             "can change the budget in its policy."
         ),
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     SEAL_BROKEN = (
         "SealBroken",
@@ -547,7 +543,7 @@ class Reason(StrEnum):
             "Continue from the last model in a new job. Keep the clients' state folders (`spec.clientState`): a "
             "training that is repeated, for example on another type of CPU, may give a slightly different update."
         ),
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     NOT_CONVERGED = (
         "NotConverged",
@@ -563,7 +559,7 @@ class Reason(StrEnum):
         "ArchitectureMismatch",
         "The checkpoint in `model.initFrom` has other tensors than the model: names, shapes or types.",
         "Use `model.name` and `model.parameters` of the job that created the checkpoint.",
-        _PERMANENT,
+        Trait.PERMANENT,
     )
     STARTUP_DEADLINE_EXCEEDED = (
         "StartupDeadlineExceeded",
@@ -588,7 +584,7 @@ class Reason(StrEnum):
         "ProtocolMismatch",
         "A program is from another version of fedjob, with a different protocol.",
         "Use programs and images of one version.",
-        _FIX | _PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
+        Trait.ACTIONABLE | Trait.PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
     )
 
 

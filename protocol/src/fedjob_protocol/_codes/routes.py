@@ -1,4 +1,9 @@
-"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol."""
+"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol.
+
+A *member* is a client that another organisation runs, and a *host* a process with many clients. A *party* contributes
+one masked input to a secure sum, and the *roster* lists all parties. A *standby* is an aggregator that copies from the
+leading one.
+"""
 
 from typing import Final
 
@@ -19,8 +24,10 @@ PROTOCOL_HEADER: Final = "Fedjob-Protocol"
 VERSION_HEADER: Final = "Fedjob-Version"
 """The release of the program that answers, for error messages."""
 TERM_HEADER: Final = "Fedjob-Term"
+"""A number that rises whenever another operator or leading aggregator takes over the job."""
 ATTEMPT_HEADER: Final = "Fedjob-Attempt"
 BOOT_HEADER: Final = "Fedjob-Boot-Id"
+"""The id of one run of a program. It changes with each restart."""
 JOB_HEADER: Final = "Fedjob-Job-Uid"
 EXAMPLES_HEADER: Final = "Fedjob-Examples"
 """Number of training examples behind an update: a decimal integer."""

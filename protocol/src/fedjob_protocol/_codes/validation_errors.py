@@ -15,19 +15,20 @@ def describe(problem: ValidationError, kind: type[Message]) -> str:
     text = first_error(errors, known)
     if errors[0]["type"] == "extra_forbidden":
         return text
-    seen = repr(errors[0]["input"])
-    if len(seen) > 80:
-        seen = seen[:77] + "..."
-    return f"{text} (seen: {seen})"
+    invalid_value = repr(errors[0]["input"])
+    if len(invalid_value) > 80:
+        invalid_value = invalid_value[:77] + "..."
+    return f"{text} (seen: {invalid_value})"
 
 
 def first_error(errors: Sequence[Any], known: Iterable[str] = ()) -> str:
     """Return the first of pydantic's errors in one line; ``known`` are the valid field names."""
     first = errors[0]
     name = ".".join(map(str, first["loc"])) or "value"
-    if first["type"] == "extra_forbidden" and len(first["loc"]) > 1:
-        return f"{name} is not known"
     if first["type"] == "extra_forbidden":
+        is_nested = len(first["loc"]) > 1
+        if is_nested:  # `known` lists only the fields of the top level
+            return f"{name} is not known"
         return f"{name} is not known; known: {', '.join(known) or 'none'}"
     if first["type"] == "tuple_type":
         return f"{name}: expected a list in brackets, as in [a] or [a, b]"

@@ -1,4 +1,8 @@
-"""Keep the import paths of earlier releases working. Every program imports this first, so it imports little."""
+"""Keep the import paths of earlier releases working. Every program imports this first, so it imports little.
+
+`install` adds a finder to Python's import system. The *successors* of an old path are the modules that hold its names.
+A removed module with one successor becomes its alias. Any other gets a ``__getattr__`` that searches the successors.
+"""
 
 import functools
 import importlib
@@ -24,13 +28,13 @@ class _Finder:
             return None
         spec = PathFinder.find_spec(name, path, target) if name in _WITH_FILE else None
         if spec is not None and spec.origin is not None:
-            spec.loader = _Reduced(name, spec.origin)
+            spec.loader = _SplitModuleLoader(name, spec.origin)
             return spec
         is_package = any(other.startswith(f"{name}.") for other in MOVED)
-        return ModuleSpec(name, _Removed(), is_package=is_package)  # type: ignore[arg-type]
+        return ModuleSpec(name, _RemovedModuleLoader(), is_package=is_package)  # type: ignore[arg-type]
 
 
-class _Reduced(SourceFileLoader):
+class _SplitModuleLoader(SourceFileLoader):
     """Loads a module that has given some of its names to others."""
 
     def exec_module(self, module: ModuleType) -> None:  # type: ignore[explicit-override]
@@ -45,7 +49,7 @@ class _Doctor(ModuleType):
         return importlib.import_module("fedjob._api.functions").doctor(**where)
 
 
-class _Removed:
+class _RemovedModuleLoader:
     """Stands in for a module that has no file."""
 
     def create_module(self, spec: ModuleSpec) -> ModuleType | None:
@@ -53,7 +57,8 @@ class _Removed:
 
     def exec_module(self, module: ModuleType) -> None:
         successors = MOVED[module.__name__]
-        if len(successors) != 1 or hasattr(module, "__path__"):
+        is_package = hasattr(module, "__path__")
+        if len(successors) != 1 or is_package:
             _forward(module)
         else:  # the same object, so that assignments to it take effect
             sys.modules[module.__name__] = importlib.import_module(successors[0])
@@ -65,6 +70,7 @@ class _Removed:
 
 
 def _forward(module: ModuleType) -> None:
+    """Let a module look in its successors for the attributes that it lacks."""
     vars(module).setdefault("__getattr__", lambda attribute: moved(module.__name__, attribute))
 
 
@@ -82,14 +88,15 @@ def moved(name: str, attribute: str) -> Any:
 
 
 def _with_old_arguments(value: Any) -> Any:
-    """Let a function take ``cluster`` under its released name."""
+    """Let a function with the argument ``cluster`` also take it as ``kubectl``, its name in earlier releases."""
     code = getattr(value, "__code__", None)
     if code is None or "cluster" not in code.co_varnames[: code.co_argcount]:
         return value
 
     @functools.wraps(value)
     def call(*arguments: Any, **named: Any) -> Any:
-        return value(*arguments, **{"cluster" if name == "kubectl" else name: each for name, each in named.items()})
+        renamed = {"cluster" if name == "kubectl" else name: argument for name, argument in named.items()}
+        return value(*arguments, **renamed)
 
     return call
 

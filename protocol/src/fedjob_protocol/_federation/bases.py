@@ -13,7 +13,10 @@ def split_base(listed: str) -> tuple[str, str | None]:
 
 
 def matching_base(listed: Iterable[str], base: object, revision: object) -> str | None:
-    """Return the entry that allows a job's base. A job without a revision gets the first that is listed."""
+    """Return the entry that allows a job's base, or ``None``.
+
+    An entry with the same revision wins. Otherwise the first one counts for which the job or the entry states none.
+    """
     compatible = []
     for entry in listed:
         name, listed_revision = split_base(entry)

@@ -1,4 +1,8 @@
-"""The analysis: all that a job may ask of a site. A site approves its digest, and compares every task with it."""
+"""The analysis: all that a job may ask of a site. A site approves its digest, and compares every task with it.
+
+The operator derives it from the job's spec, and the hub, the federation's server, passes it on to the sites. Messages
+call it ``analysis``; its class is `JobScope`.
+"""
 
 from pydantic import Field
 
@@ -49,4 +53,5 @@ class JobScope(Message):
 
     def config_of(self, site: str) -> ClientConfig:
         """Return the configuration that one of the sites gets."""
-        return self.config.of_client(self.config.index + self.sites.index(site)).model_copy(update={"name": site})
+        index = self.config.index + self.sites.index(site)  # the sites have consecutive indices
+        return self.config.of_client(index).model_copy(update={"name": site})

@@ -1,6 +1,10 @@
 """The public keys of a hub and its sites, their changes, and the code by which the sites compare them.
 
-Each kind of signature covers a digest with a label of its own, so none can stand for another, or for that of a sum.
+The *hub* is a federation's server, which hands out the list of keys. It could give each site another list, so the
+sites' people compare its *code*, a short digest, among themselves. A *succession* replaces a site's key by a new one.
+
+A *statement* is a digest to be signed. Each kind has a label of its own, such as ``login``, so that a signature for one
+purpose cannot be used for another.
 """
 
 from base64 import b32encode
@@ -15,7 +19,7 @@ from fedjob_protocol._privacy.secure_api import Identity, digest_of
 from fedjob_protocol.wire import Answer, Url
 
 CODE_BYTES: Final = 20
-"""A hub can vary two lists until their codes collide, which takes 2^80 tries."""
+"""Long enough that a dishonest hub needs 2^80 tries to find two lists with the same code."""
 MAX_SUCCESSIONS: Final = 100
 
 
@@ -39,14 +43,11 @@ class HubIdentity(Answer):
         return digest_of("hub", self.federation, self.id, self.url, self.key, self.authority, self.number)
 
     def followed(self, history: Iterable["HubIdentity"]) -> "HubIdentity":
-        """Return the newest identity that an unbroken chain of signatures leads to."""
+        """Return the newest identity in ``history`` to which an unbroken chain of signatures leads from this one."""
         known = self
         for identity in history:
-            is_next = (identity.federation, identity.id, identity.number) == (
-                known.federation,
-                known.id,
-                known.number + 1,
-            )
+            is_same_hub = identity.federation == known.federation and identity.id == known.id
+            is_next = is_same_hub and identity.number == known.number + 1
             if is_next and is_signed_by(known.key, identity.statement, identity.signature or ""):
                 known = identity
         return known
@@ -77,7 +78,7 @@ class SiteKey(Answer):
     """The latest changes since the site used an invitation, oldest first."""
 
     def descends_from(self, key: Identity, hub: Identity) -> bool:
-        """Return whether this is that key, or follows from it by signed changes."""
+        """Return whether the site's key is ``key``, or follows from it by signed changes."""
         for change in self.successions:
             if change.old == key and change.is_valid(hub, self.name):
                 key = change.new
@@ -95,7 +96,8 @@ class KeyList(Answer):
 
     @model_validator(mode="after")
     def _distinct(self) -> Self:
-        if len(set(self.parties.values())) < len(self.sites):
+        distinct_keys = set(self.parties.values())  # a repeated name loses a key too, since `parties` is a dict
+        if len(distinct_keys) < len(self.sites):
             raise ValueError("two sites have the same name or key")
         return self
 
@@ -112,16 +114,19 @@ class KeyList(Answer):
     @property
     def code(self) -> str:
         """The start of the digest, in eight groups that people can read aloud."""
-        letters = b32encode(bytes.fromhex(self.digest.removeprefix("sha256:"))[:CODE_BYTES]).decode()
+        digest_bytes = bytes.fromhex(self.digest.removeprefix("sha256:"))
+        letters = b32encode(digest_bytes[:CODE_BYTES]).decode()
         return "-".join(letters[start : start + 4] for start in range(0, len(letters), 4))
 
     def has_code(self, typed: str) -> bool:
         """Compare a code without letter case and separators. Base 32 has no 0, 1 or 8, so these mean O, I and B."""
-        return typed.upper().translate(str.maketrans("018", "OIB", "- ")) == self.code.replace("-", "")
+        typed_letters = typed.upper().translate(str.maketrans("018", "OIB", "- "))
+        return typed_letters == self.code.replace("-", "")
 
     def follows(self, confirmed: "KeyList") -> bool:
         """Return whether this is a later list of the same sites, which have signed every change of their keys."""
-        if self.hub != confirmed.hub or self.number < confirmed.number or [*self.parties] != [*confirmed.parties]:
+        has_same_sites = list(self.parties) == list(confirmed.parties)
+        if self.hub != confirmed.hub or self.number < confirmed.number or not has_same_sites:
             return False
         return all(new.descends_from(old.key, self.hub) for new, old in zip(self.sites, confirmed.sites, strict=True))
 

@@ -12,19 +12,19 @@ _WAITS: Final[Mapping[Verdict, tuple[str, str]]] = {
     Verdict.AWAITING_APPROVAL: ("not approved yet", "fedjob-client approve"),
     Verdict.AWAITING_KEYS: ("keys not confirmed yet", "fedjob-client confirm"),
 }
-"""The words, and the next step of a site that gives no reason."""
+"""For each verdict with which a job waits: its wording, and the command to suggest if the site gives no reason."""
 
 
 def obstacle_of(site: Participation) -> str:
     """Return why a site does not take part; nothing if it is ready."""
-    verdict, next_step = _WAITS.get(site.verdict, (site.verdict.lower(), ""))
+    wording, next_step = _WAITS.get(site.verdict, (site.verdict.lower(), ""))
     if explanation := site.message or next_step:
-        verdict += f" ({explanation})"
+        wording += f" ({explanation})"
     if site.verdict in (Verdict.NOT_JOINED, Verdict.REFUSED, Verdict.REJECTED, Verdict.REMOVED):
-        return verdict
+        return wording  # it does not matter whether such a site is connected or busy
     obstacles = []
     if site.verdict is not Verdict.APPROVED:
-        obstacles.append(verdict)
+        obstacles.append(wording)
     if not site.is_connected:
         obstacles.append("not connected")
     if site.is_busy:

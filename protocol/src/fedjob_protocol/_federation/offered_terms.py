@@ -1,6 +1,7 @@
 """Read the facts of a site's policy from its offer in the catalogue, so that a coordinator can apply the site's rules.
 
-An offer tells less than the policy: it has no limits and no paths. Such facts stay unknown, and refuse nothing.
+An *offer* is the part of its policy that a site publishes, and the *terms* are the facts that the rules read. An offer
+has no limits and no paths. Such facts stay unknown, and refuse nothing.
 """
 
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
@@ -12,12 +13,13 @@ from fedjob_protocol._tables.summary import IMAGES, NO, TEXTS, YES, Kind
 
 def offered_terms(offer: SiteOffer) -> SiteTerms:
     """Return the terms of a site as far as its offer shows them."""
-    lists_columns = any(data.columns for data in offer.data.values())  # only a strict policy can
+    # Only a strict policy lists columns. Without any, it stays unknown whether the policy is strict.
+    lists_columns = any(data.columns for data in offer.data.values())
     return SiteTerms(
         has_policy_file=True,
         trainers=offer.trainers,
         algorithms=offer.algorithms,
-        bases=dict.fromkeys(offer.bases or ()),
+        bases=dict.fromkeys(offer.bases or ()),  # the pretrained models, without the folders of the site's copies
         data={name: _data_terms(data) for name, data in offer.data.items()},
         record_privacy=frozenset(name for name, data in offer.data.items() if data.requires_record_privacy),
         demands_secure_sums=offer.requires_secure_aggregation,
@@ -37,10 +39,12 @@ def offered_consents(offer: SiteOffer) -> Consents:
 
 
 def _data_terms(data: OfferedDataSet) -> DataTerms:
+    """Return the facts of one data set. A column that is not clearly of classes or of measurements is in no set."""
     class_columns = set()
     number_columns = set()
     for column in data.columns or ():
-        if has_words(column) or spellings(column.categories).keys() == {NO, YES}:
+        is_yes_or_no = spellings(column.categories).keys() == {NO, YES}
+        if has_words(column) or is_yes_or_no:
             class_columns.add(name_key(column.name))
         elif column.kind is Kind.NUMBER and data.rows and not column.categories:
             number_columns.add(name_key(column.name))

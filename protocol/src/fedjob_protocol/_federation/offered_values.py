@@ -12,11 +12,11 @@ from fedjob_protocol._tables.summary import Kind
 
 def spellings(values: Iterable[str] | None) -> dict[str, str]:
     """Return some values by the keys under which a site compares them."""
-    names = {value_key(value): value for value in values or ()}
-    answers = short_answers(names)
-    return {answers.get(key, key): name for key, name in names.items()}
+    spelling_by_key = {value_key(value): value for value in values or ()}
+    full_answers = short_answers(spelling_by_key)  # such as yes and no, for a column of y and n
+    return {full_answers.get(key, key): spelling for key, spelling in spelling_by_key.items()}
 
 
 def has_words(column: OfferedColumn) -> bool:
-    """Return whether a site reads a column as categories by itself."""
+    """Return whether a column is declared as categories, or lists a value that is no number."""
     return column.kind is Kind.CATEGORY or not all(map(is_number, spellings(column.categories)))

@@ -22,6 +22,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
 
 OUTCOME: Final = ("label", "time", "event")
+"""The entries of ``data.parameters`` that name the columns of the outcome."""
 Columns: TypeAlias = Mapping[str, Mapping[str, OfferedColumn]]
 """By the column's key, and then by the sites that offer it."""
 
@@ -54,22 +55,31 @@ def used_columns(config: ClientConfig, columns: Columns) -> set[str]:
     if config.privacy and config.privacy.columns:
         inputs = {name_key(column.name) for column in config.privacy.columns}
     else:
-        usable = {key for key, parts in columns.items() if all(part.kind not in UNUSABLE for part in parts.values())}
+        usable = set()
+        for key, by_site in columns.items():
+            if all(column.kind not in UNUSABLE for column in by_site.values()):  # no date, identifier or free text
+                usable.add(key)
         inputs = usable - listed_keys(config, "ignore")
     with suppress(ValueError, FormulaError):  # the sites refuse a job that does not fit these columns
-        if use := policy_of(config).column_use(config, inputs):
-            return set(use.keys)
+        if chosen_by_workload := policy_of(config).column_use(config, inputs):  # as by a study's formula
+            return set(chosen_by_workload.keys)
     return inputs | listed_keys(config, *OUTCOME)
 
 
 def unit_key(unit: str) -> str:
     """Return a unit without differences of spelling. Letter case counts in symbols: G/l is not g/l."""
-    text = unicodedata.normalize("NFKC", unit).replace("\N{GREEK SMALL LETTER MU}", "u").replace("L", "l")
-    return re.sub(r"[^\W\d]{4,}", lambda word: word[0].casefold(), "".join(text.split()))
+    text = unicodedata.normalize("NFKC", unit)
+    text = text.replace("\N{GREEK SMALL LETTER MU}", "u").replace("L", "l")  # micro and litre have two spellings
+    text = "".join(text.split())
+    # Four letters or more are a word, such as "Years", and not a symbol.
+    return re.sub(r"[^\W\d]{4,}", lambda word: word[0].casefold(), text)
 
 
 def other_units(config: ClientConfig, columns: Columns, settled: Collection[str] = ()) -> Iterator[tuple[str, str]]:
-    """Yield each site with another unit than most sites, and its problem; the ``settled`` sites count first."""
+    """Yield each site with another unit than most sites, and its problem.
+
+    ``settled`` are the sites that have begun the job. If some of them state a unit, their majority decides alone.
+    """
     remedy = "ask the site to convert it with factor and unit in its policy's offer"
     for key in sorted(used_columns(config, columns) & columns.keys()):
         by_site = columns[key]

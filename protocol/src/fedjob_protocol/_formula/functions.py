@@ -69,16 +69,17 @@ def bound(call: Node) -> dict[str, Node]:
     free_names = (name for name in names if name not in call.keywords)
     arguments = {}
     for keyword, argument in zip(call.keywords, call.arguments, strict=True):
-        name = keyword or next(free_names, "")
+        name = keyword or next(free_names, "")  # a surplus argument gets the empty name, which is refused below
         arguments[name] = argument
     has_duplicate = len(arguments) < len(call.arguments)
-    if has_duplicate or not required <= arguments.keys() <= set(allowed):
+    has_valid_names = required <= arguments.keys() <= set(allowed)
+    if has_duplicate or not has_valid_names:
         raise _refusal(call, f"{call.name} takes the arguments {', '.join(allowed)}", "correct them")
     return arguments
 
 
 def check(node: Node, *, is_term: bool = False) -> None:
-    """Raise `FormulaError` unless an expression can be computed row by row."""
+    """Raise `FormulaError` unless an expression can be computed row by row. ``is_term``: it is not inside another."""
     if node.is_constant(SITE, DOT):
         raise FormulaError(f"{node.name} stands inside an expression; use it only as a term")
     if node.kind != "Call":
@@ -94,8 +95,8 @@ def check(node: Node, *, is_term: bool = False) -> None:
         literals(node.arguments[1])
     elif node.is_call("difftime"):
         days_per_unit(node)
-    elif node.is_call("cut") or (node.is_call(*FACTORS, "relevel") and source_column(node) is None):
-        levels(node, lambda _: None)
+    elif node.is_call("cut", *FACTORS, "relevel") and source_column(node) is None:
+        levels(node, of_column=lambda _: None)  # with a source column, the levels would depend on the data
 
 
 def operands(call: Node) -> list[Node]:
@@ -193,24 +194,35 @@ def unwrapped(node: Node) -> Node:
 
 def source_column(node: Node) -> str | None:
     """Return the key of the column whose unchanged values an expression has: for ``factor(x)``, but not ``log(x)``."""
-    if node.is_call(*WRAPPERS, "relevel") or (node.is_call(*FACTORS) and len(node.arguments) == 1):
+    if node.is_call(*WRAPPERS, "relevel") or _is_bare_factor(node):
         return source_column(bound(node)["x"])
     return name_key(node.name) if node.kind == "Column" else None
 
 
+def _is_bare_factor(node: Node) -> bool:
+    """Return whether an expression is like ``factor(x)``, without stated levels or labels."""
+    return node.is_call(*FACTORS) and len(node.arguments) == 1
+
+
 def levels(node: Node, of_column: Callable[[str], Levels | None]) -> Levels | None:
-    """Return the levels that an expression can have, with the reference first; ``None`` for numbers."""
+    """Return the levels that an expression can have, with the reference first; ``None`` for numbers.
+
+    ``of_column`` gives the same answer for a column, by its key.
+    """
     node = unwrapped(node)
     if node.kind == "Column":
         return of_column(name_key(node.name))
     if node.is_call(*COMPARISONS, "&", "|", "!", "%in%", "is.na"):
         return LOGICAL_LEVELS
     if node.is_call("relevel"):
-        return _relevelled(node, levels(bound(node)["x"], of_column) or ())
-    if node.is_call(*FACTORS) and len(node.arguments) == 1:
-        inner = levels(node.arguments[0], of_column)
-        if inner is not None or source_column(node):
-            return inner or ()
+        operand_levels = levels(bound(node)["x"], of_column)
+        return _relevelled(node, operand_levels or ())
+    if _is_bare_factor(node):
+        operand_levels = levels(node.arguments[0], of_column)
+        if operand_levels is not None:
+            return operand_levels
+        if source_column(node):
+            return ()  # a factor of a column whose levels are not known
     if not node.is_call(*FACTORS, "cut"):
         return None
     label_by_key = {value_key(name): name for name in labels(node)}  # equal labels join their levels
@@ -246,7 +258,7 @@ def _intervals(call: Node) -> Iterator[str]:
 
 
 def _sequence(call: Node) -> list[float]:
-    """Return the numbers of ``1:3`` or ``3:1``, but at most one more than a factor may have levels."""
+    """Return the numbers of ``1:3`` or ``3:1``. A long range is cut just above `MAX_LEVELS`, which is then refused."""
     ends = [end for side in call.arguments for end in _numbers(side)]
     if len(ends) != 2:
         raise _no_literals(call)

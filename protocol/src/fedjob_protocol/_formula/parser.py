@@ -55,7 +55,10 @@ def parse(text: str) -> Node:
 
 
 def verified(tree: Node) -> Node:
-    """Return a tree from the network if it keeps the limits, and means what its text says in a log."""
+    """Return a tree from the network if it keeps the limits, and equals the tree that its own text gives.
+
+    Otherwise a server could have one thing computed while a site's log shows another.
+    """
     _check_size(tree)
     if parse(tree.text) != tree:
         raise FormulaError("is a tree that differs from its own text; give the text")
@@ -84,7 +87,8 @@ def _tokens(text: str) -> Iterator[_Token]:
         kind = str(match.lastgroup)
         if not match[kind].isprintable():
             raise FormulaError(f"has a character that cannot be printed near position {match.start() + 1}; remove it")
-        yield _Token(kind, "^" if match[kind] == "**" else match[kind], match.start())
+        spelling = "^" if match[kind] == "**" else match[kind]  # R has both for a power
+        yield _Token(kind, spelling, match.start())
 
 
 class _Parser:
@@ -132,10 +136,11 @@ class _Parser:
         return Node(kind="Call", name=operator, arguments=tuple(operands))
 
     def _operand(self, depth: int) -> Node:
+        """Read a literal, a name, a function's call, or an expression in parentheses or after a prefix."""
         token = self._tokens.pop()
         kind, text, _ = token
         if kind == "number":
-            number = float(text.removesuffix("L"))
+            number = float(text.removesuffix("L"))  # R marks integers, as in 3L
             if not math.isfinite(number):
                 raise _unexpected(token)
             return Node(kind="Number", number=number)
@@ -148,7 +153,7 @@ class _Parser:
                 return self._call(text, depth)
             return Node(kind="Constant", name=text) if text in CONSTANTS else column(text)
         if text == "(":
-            inner = self.expression(0, depth)
+            inner = self.expression(weakest=0, depth=depth)
             self.expect(")")
             return Node(kind="Call", name="(", arguments=(inner,), keywords=("",))
         if text in PREFIX_PRECEDENCE:
@@ -159,16 +164,17 @@ class _Parser:
     def _call(self, name: str, depth: int) -> Node:
         """Read the arguments of a function, of which there is at least one, and the closing parenthesis."""
         keywords = [self._keyword()]
-        arguments = [self.expression(0, depth)]
+        arguments = [self.expression(weakest=0, depth=depth)]
         while self._accept(","):
             keywords.append(self._keyword())
-            arguments.append(self.expression(0, depth))
+            arguments.append(self.expression(weakest=0, depth=depth))
         self.expect(")")
         return Node(kind="Call", name=name, arguments=tuple(arguments), keywords=tuple(keywords))
 
     def _keyword(self) -> str:
         """Consume the ``name =`` of an argument and return the name; for a positional one, an empty text."""
-        if self._tokens[-1].kind != "name" or self._tokens[-2].text != "=":
+        has_keyword = self._tokens[-1].kind == "name" and self._tokens[-2].text == "="
+        if not has_keyword:
             return ""
         keyword = self._tokens.pop().text
         self.expect("=")

@@ -10,6 +10,7 @@ operators after the ``~`` are an algebra of such sets::
 
 The *specials* ``offset()``, ``strata()``, ``cluster()`` and ``(1 | .site)`` are written as terms, but have no
 coefficient. `expand` runs when a manifest is validated, and again when the columns that ``.`` stands for are known.
+The *key* of a column or a variable is its normalised spelling, so that ``log(CRP)`` and ``log(crp)`` are the same.
 """
 
 from collections.abc import Iterable, Sequence
@@ -58,8 +59,8 @@ class Formula:
     @property
     def adjusts_for_site(self) -> bool:
         """True if each site has a baseline of its own."""
-        alone = [*self.strata, *(term[0] for term in self.terms if len(term) == 1)]
-        return self.has_random_intercept or any(node.is_constant(SITE) for node in alone)
+        main_effects = [term[0] for term in self.terms if len(term) == 1]
+        return self.has_random_intercept or any(node.is_constant(SITE) for node in (*self.strata, *main_effects))
 
 
 def distinct(nodes: Iterable[Node | None]) -> tuple[Node, ...]:
@@ -85,14 +86,14 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
     for node in filter(None, (start, time, outcome)):
         _check_variable(node)
 
-    expansion = _Expansion([column(key) for key in columns if key not in left.columns])
-    key_sets = sorted(expansion.terms(right), key=len)
+    expansion = _Expansion(dot_columns=[column(key) for key in columns if key not in left.columns])
+    key_sets = sorted(expansion.terms(right), key=len)  # main effects before interactions
     terms = [expansion.term_of(keys) for keys in key_sets]
     for term in terms:
         _check_term(term, left)
 
     used_keys = {key for keys in key_sets for key in keys}
-    # Sorted, since only the sites know where the dot would have put them.
+    # Sorted by key: the order of first use depends on the columns behind ".", which only the sites know.
     removed = [node for key, node in sorted(expansion.variables.items()) if key not in used_keys]
     for node in removed:
         if node.is_call(*_SPECIALS):
@@ -100,7 +101,8 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
 
     clusters = _calls(terms, "cluster")
     strata = {node.key: node for call in _calls(terms, "strata") for node in call.arguments}
-    if len(clusters) > 1 or (strata and time is None):
+    is_survival = time is not None
+    if len(clusters) > 1 or (strata and not is_survival):
         raise FormulaError("can have one cluster(), and strata() only with Surv(); remove the others")
     return Formula(
         outcome=outcome,
@@ -117,6 +119,7 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
 
 
 def _calls(terms: Iterable[Term], special: str) -> list[Node]:
+    """Return the calls of one special. Each is the only variable of its term, as `_check_term` has ensured."""
     return [term[0] for term in terms if term[0].is_call(special)]
 
 
@@ -158,8 +161,9 @@ def _check_special(call: Node) -> None:
         return
     if call.is_call("strata") and any(call.keywords):
         raise FormulaError(f"{call.text}: strata takes only variables; remove the named arguments")
+    accepts_site = not call.is_call("offset")  # strata(.site) and cluster(.site) are valid
     for node in call.arguments:
-        if call.is_call("offset") or not node.is_constant(SITE):
+        if not (accepts_site and node.is_constant(SITE)):
             _check_variable(node)
         if call.is_call("cluster") and node.kind == "Call":
             raise FormulaError(f"{call.text}: name a column, or .site")
@@ -180,7 +184,8 @@ class _Expansion:
     def terms(self, node: Node, *, adds: bool = True) -> _Terms:
         """Return the terms of an expression. ``adds`` is false after a minus, which reverses what 0 and 1 mean."""
         if node.kind == "Number" and node.number in (0, 1):
-            self.has_intercept = bool(node.number) == adds
+            is_one = node.number == 1
+            self.has_intercept = is_one if adds else not is_one
             return []
         if node.is_constant(DOT):
             return [self._variable(other) for other in self._dot_columns]
@@ -214,7 +219,8 @@ class _Expansion:
         base, power = node.arguments
         terms = self.terms(base, adds=adds)
         has_dot = any(inner.is_constant(DOT) for inner in base.walk())
-        if power.number not in range(2, MAX_ORDER + 1) or (len(terms) < 2 and not has_dot):
+        has_terms_to_cross = len(terms) >= 2 or has_dot  # the columns of the dot may not be known yet
+        if power.number not in range(2, MAX_ORDER + 1) or not has_terms_to_cross:
             raise FormulaError(f"{node.text}: in a formula, ^ crosses terms; for a power, write I({node.text})")
         crossed = terms
         for _ in range(1, int(power.number)):
@@ -222,6 +228,7 @@ class _Expansion:
         return crossed
 
     def _variable(self, node: Node) -> frozenset[str]:
+        """Check and collect a variable, and return the term that has only this variable."""
         if node.is_call(*_SPECIALS):
             _check_special(node)
         elif not node.is_constant(SITE):
@@ -234,13 +241,13 @@ def _combined(operator: str, left: _Terms, right: _Terms) -> _Terms:
     """Apply a binary operator to two lists of terms."""
     if operator == "+":
         terms = left + right
-    elif len(left) * len(right) > 4 * MAX_PARAMETERS:
+    elif len(left) * len(right) > 4 * MAX_PARAMETERS:  # limits the work, with room for duplicates among the products
         raise _too_many()
-    elif operator == "/":
+    elif operator == "/":  # (a + b) / c is a + b + a:b:c
         terms = left + [term.union(*left) for term in right]
-    elif operator == "%in%":
+    elif operator == "%in%":  # a %in% (b + c) is a:b:c
         terms = [term.union(*right) for term in left]
-    else:
+    else:  # ":" or "*"
         terms = [first | second for first in left for second in right]
         if operator == "*":
             terms = left + right + terms

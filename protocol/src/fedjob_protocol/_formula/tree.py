@@ -18,6 +18,7 @@ SITE: Final = ".site"
 DOT: Final = "."
 """The term that stands for all other columns."""
 NAME: Final = re.compile(r"(?:[^\W\d]|\.(?!\d))[\w.]*")
+"""A name that needs no backticks: it begins with a letter, an underscore, or a dot that no digit follows."""
 CONSTANTS: Final = frozenset({"TRUE", "FALSE", "Inf", "NA", SITE, DOT})
 PRECEDENCE: Final = {
     "~": 1,
@@ -86,7 +87,7 @@ class Node(Message):
             return _quoted(name, "`") if needs_backticks else name
         if self.kind == "Text":
             return _quoted(self.name, '"')
-        if self.kind != "Call":
+        if self.kind != "Call":  # a constant has a name, and a number has none
             return self.name or repr(self.number).removesuffix(".0")
         arguments = [argument.key if as_key else argument.text for argument in self.arguments]
         if self.name in PRECEDENCE or self.name in PREFIX_PRECEDENCE:
@@ -110,7 +111,8 @@ def _operation_text(operator: str, operands: list[str]) -> str:
 def _call_text(function: str, keywords: tuple[str, ...], arguments: list[str]) -> str:
     pairs = zip(keywords, arguments, strict=False)
     listed = ", ".join(f"{keyword} = {argument}" if keyword else argument for keyword, argument in pairs)
-    return f"{function.removesuffix('(')}({listed})"
+    name = function.removesuffix("(")  # plain parentheses are a function without a name
+    return f"{name}({listed})"
 
 
 def _quoted(text: str, mark: str) -> str:

@@ -29,7 +29,7 @@ from fedjob_protocol._codes.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Problem
 BODY_SECONDS: Final = 30.0
 """Longest time to receive a JSON body."""
 RECEIVED_KEY: Final = "fedjob.received"
-"""In the scope of a request whose body has arrived."""
+"""The key that our server adds to a request's ASGI scope once the whole body has arrived."""
 SHOWN_ERRORS: Final = 5
 OPENAPI_PATH: Final = "/openapi.json"
 
@@ -68,8 +68,9 @@ async def read_body(request: Request, limit: int = routes.MAX_JSON_BODY_BYTES) -
     announced = request.headers.get("Content-Length", "")
     if announced.isdigit() and int(announced) > limit:
         raise Refusal(ErrorCode.TOO_LARGE, f"the body has {announced} bytes, the limit is {limit}")
+    has_arrived = RECEIVED_KEY in request.scope  # reading then cannot block, and needs no timer
     with suppress(TimeoutError):
-        async with nullcontext() if RECEIVED_KEY in request.scope else asyncio.timeout(BODY_SECONDS):
+        async with nullcontext() if has_arrived else asyncio.timeout(BODY_SECONDS):
             while (message := await request.receive())["type"] != "http.disconnect":
                 body += message.get("body", b"")
                 if len(body) > limit:
@@ -80,7 +81,7 @@ async def read_body(request: Request, limit: int = routes.MAX_JSON_BODY_BYTES) -
 
 
 async def while_connected(request: Request, work: Coroutine[Any, Any, Result]) -> Result:
-    """Return the result of a coroutine; cancel it if the caller closes the connection, whose body was read."""
+    """Return the result of a coroutine; cancel it if the caller closes the connection. Read the body beforehand."""
     working = asyncio.ensure_future(work)
     leaving = asyncio.ensure_future(_disconnected(request))
     try:
@@ -113,8 +114,10 @@ async def read_message(request: Request, kind: type[M], *, limit: int = routes.M
 
 def describe(error: ValidationError) -> str:
     """Return the errors in a message, field by field."""
-    errors = error.errors(include_url=False, include_input=False)
-    lines = [f"{'.'.join(str(part) for part in item['loc']) or 'body'}: {item['msg']}" for item in errors]
+    lines = []
+    for item in error.errors(include_url=False, include_input=False):
+        location = ".".join(str(part) for part in item["loc"])
+        lines.append(f"{location or 'body'}: {item['msg']}")
     return shortened(lines, SHOWN_ERRORS, "; ")[:1024]
 
 
@@ -124,10 +127,12 @@ def whole_number(text: str | None, name: str, most: int) -> int:
     Raises:
         Refusal: ``bad-request``.
     """
-    if text is None or not (text.isascii() and text.isdigit() and len(text) <= 19) or int(text) > most:
-        seen = "absent" if text is None else repr(text[:40])
-        raise Refusal(ErrorCode.BAD_REQUEST, f"{name} must be a whole number from 0 to {most}, it is {seen}")
-    return int(text)
+    if text is not None:
+        is_decimal = text.isascii() and text.isdigit() and len(text) <= 19  # the digits of a 64-bit integer
+        if is_decimal and int(text) <= most:
+            return int(text)
+    seen = "absent" if text is None else repr(text[:40])
+    raise Refusal(ErrorCode.BAD_REQUEST, f"{name} must be a whole number from 0 to {most}, it is {seen}")
 
 
 def wait_seconds(request: Request, most: float = 60.0) -> float:
@@ -244,7 +249,7 @@ class _Endpoint:
 
 
 def _served(endpoint: Callable[..., Any]) -> Callable[..., Any]:
-    """Leave a plain function to Starlette, which runs it in a thread."""
+    """Wrap a coroutine function in `_Endpoint`. Leave a plain function to Starlette, which runs it in a thread."""
     return _Endpoint(endpoint) if inspect.iscoroutinefunction(endpoint) else endpoint
 
 
@@ -282,12 +287,12 @@ class Application:
     @cached_property
     def openapi(self) -> dict[str, Any]:
         """The OpenAPI document."""
-        described: set[type[BaseModel]] = {ProblemDetails}
+        message_types: set[type[BaseModel]] = {ProblemDetails}
         for route in self._described:
-            route.openapi_extra = dict(route.openapi_extra or {})  # that of a copy
-            described |= route.openapi_extra.pop("messages", set())
+            route.openapi_extra = dict(route.openapi_extra or {})  # copied, since the router's own route shares it
+            message_types |= route.openapi_extra.pop("messages", set())
         schema = get_openapi(title=self._title, version=routes.__version__, routes=self._described)
-        messages = sorted(described, key=lambda message: message.__name__)
+        messages = sorted(message_types, key=lambda message: message.__name__)
         _, definitions = models_json_schema(
             [(message, "validation") for message in messages], ref_template=SCHEMA_PATH + "{model}"
         )
@@ -309,7 +314,7 @@ class Application:
             nonlocal started
             if message["type"] == "http.response.start":
                 started = True
-                others = [header for header in message["headers"] if header[0] not in _VERSION_NAMES]
+                others = [(name, value) for name, value in message["headers"] if name not in _VERSION_NAMES]
                 message["headers"] = [*others, *_VERSIONS]
             await send(message)
 
@@ -325,7 +330,7 @@ class Application:
             await _no_route(scope, error)(scope, receive, send_with_protocol)
         except Exception:
             _log.exception("%s %s failed", scope["method"], scope["path"])
-            if started:
+            if started:  # the head of another response has been sent, so only closing the connection is left
                 raise
             internal = Refusal(ErrorCode.INTERNAL, "internal error; see the log of this program")
             await problem(internal)(scope, receive, send_with_protocol)

@@ -53,7 +53,8 @@ class ModelMetrics(Collector):
 
 
 class _Scrape(Handler, WSGIRequestHandler):
-    get_stderr = io.StringIO  # an invalid header would put a traceback into the log
+    # Discards wsgiref's error output: an invalid header would put a traceback into the log.
+    get_stderr = io.StringIO
 
 
 class _MetricsServer(ThreadedServer, WSGIServer):

@@ -55,7 +55,7 @@ class _JoiningTransport:
         if not self._is_begun:
             self._head = data
             self._is_begun = True
-            self._loop.call_soon(self._flush)  # a stream may take its time
+            self._loop.call_soon(self._flush)  # sends the head alone if no body follows at once, as in a stream
         elif self._head is not None and len(data) <= JOINED_BYTES:
             head = self._head
             self._head = None
@@ -80,14 +80,16 @@ class BoundedProtocol(HttpToolsProtocol):
 
     _timer: asyncio.TimerHandle | None = None
     _head_bytes = 0
-    _is_unwatched = False
-    """True if a request has begun, and needs its timer unless it ends in the same data."""
+    _needs_timer = False
+    """True if a request has begun and has no timer yet. One that arrives whole in a single read never gets one."""
 
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn
         super().connection_made(transport)
-        if self.client and "." in self.client[0]:  # a socket of both families shows IPv4 peers in IPv6 form
-            self.client = self.client[0].removeprefix("::ffff:"), self.client[1]
+        if self.client:
+            host, port = self.client
+            if "." in host:  # a socket of both families shows IPv4 peers in IPv6 form
+                self.client = host.removeprefix("::ffff:"), port
         self.watch(REQUEST_SECONDS)
 
     @override
@@ -99,7 +101,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         self._head_bytes += len(data)
         super().data_received(data)
-        if self._is_unwatched:
+        if self._needs_timer:
             self.watch(REQUEST_SECONDS)
         if self._head_bytes > MAX_HEAD_BYTES and not self.transport.is_closing():
             _log.warning("connection closed: a request's head has more than %d bytes", MAX_HEAD_BYTES)
@@ -107,13 +109,14 @@ class BoundedProtocol(HttpToolsProtocol):
 
     @override
     def on_message_begin(self) -> None:
-        self._is_unwatched = True
+        self._needs_timer = True
         super().on_message_begin()
 
     @override
     def on_headers_complete(self) -> None:
         super().on_headers_complete()
-        self.cycle.transport = _JoiningTransport(self.transport, self.loop)  # type: ignore[assignment]  # all it uses
+        # `cycle` is uvicorn's current request and response. It uses only the methods that the wrapper has.
+        self.cycle.transport = _JoiningTransport(self.transport, self.loop)  # type: ignore[assignment]
 
     @override
     def on_body(self, body: bytes) -> None:
@@ -150,14 +153,14 @@ class BoundedProtocol(HttpToolsProtocol):
     def shutdown(self) -> None:
         """Let a new connection send its request: `fedjob server` changes its aggregator while callers connect."""
         close = super().shutdown
-        if self.cycle:
+        if self.cycle:  # the connection has had a request
             close()
         else:
             self.loop.call_later(GRACE_SECONDS / 2, close)
 
     def watch(self, seconds: float | None) -> None:
         """Abort the connection after this many seconds; ``None`` removes the limit."""
-        self._is_unwatched = False
+        self._needs_timer = False
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None if seconds is None else self.loop.call_later(seconds, self._abort)
@@ -240,8 +243,10 @@ def open_ports(program: str, settings: ServerSettings, registry: CollectorRegist
     try:
         if risk:
             process.check_reach(settings.host, risk, is_insecure=settings.insecure)
-        inherited = os.environ.get(process.LISTENING_VARIABLE)
-        listening = socket.socket(fileno=int(inherited)) if inherited else process.listen(settings.host, settings.port)
+        if inherited_descriptor := os.environ.get(process.LISTENING_VARIABLE):
+            listening = socket.socket(fileno=int(inherited_descriptor))
+        else:
+            listening = process.listen(settings.host, settings.port)
         if settings.metrics_port is not None:
             server = serve_metrics(registry, settings.host, settings.metrics_port)
             _log.info("metrics at %s/metrics", process.base_url(server.socket))
@@ -263,7 +268,8 @@ def is_private_name(header: str) -> bool:
     try:
         name = (urlsplit(f"//{header}").hostname or "").rstrip(".")
         if "." in name and not name.endswith(".localhost"):
-            ipaddress.ip_address(name.partition("%")[0])
+            address, _, _zone = name.partition("%")
+            ipaddress.ip_address(address)  # raises ValueError for a name in DNS
     except ValueError:
         return False
     return True
@@ -281,13 +287,16 @@ def check_same_origin(headers: Mapping[str, str]) -> None:
 
     Browsers send ``Sec-Fetch-Site`` over HTTPS and to loopback; otherwise the page's origin must match ``Host``.
     """
-    site = headers.get("Sec-Fetch-Site")
-    source = headers.get("Origin") or headers.get("Referer")
-    if site is None and source is None:
-        return
-    host = headers.get("Host", "").lower()
-    is_own = site in {"same-origin", "none"} if site else _netloc(source) == host and is_private_name(host)
-    if not is_own:
+    fetch_site = headers.get("Sec-Fetch-Site")
+    page_url = headers.get("Origin") or headers.get("Referer")
+    if fetch_site is None and page_url is None:
+        return  # not from a page, but from a program such as curl
+    if fetch_site:
+        is_own_page = fetch_site in {"same-origin", "none"}  # "none": the user has started the request
+    else:
+        host = headers.get("Host", "").lower()
+        is_own_page = _netloc(page_url) == host and is_private_name(host)
+    if not is_own_page:
         raise Refusal(
             ErrorCode.FORBIDDEN,
             "the request comes from a page of another site; open this server's own page and use its form",

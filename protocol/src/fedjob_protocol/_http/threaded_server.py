@@ -24,7 +24,8 @@ def limit_connections(server: Any) -> None:
     connections: list[socket.socket] = []
 
     def admit(connection: socket.socket, _address: object) -> bool:
-        connections[:] = [other for other in (*connections, connection) if other.fileno() >= 0]
+        connections.append(connection)
+        connections[:] = [other for other in connections if other.fileno() >= 0]  # a closed socket has -1
         if len(connections) > MAX_CONNECTIONS:
             with suppress(OSError):
                 connections.pop(0).shutdown(socket.SHUT_RDWR)
@@ -47,7 +48,7 @@ class ThreadedServer(ThreadingHTTPServer):
 
     @override
     def server_bind(self) -> None:
-        """Listen like the programs. The base class knows only IPv4, and waits for a reverse lookup of its address."""
+        """Open the socket with `listen`. The base class knows only IPv4, and waits for a reverse lookup in DNS."""
         host, port = self.server_address[:2]
         self.socket.close()
         try:
@@ -57,7 +58,9 @@ class ThreadedServer(ThreadingHTTPServer):
             failure.errno = getattr(error.__cause__, "errno", None)
             raise failure from error
         self.socket.setblocking(True)
-        self.server_name, self.server_port = self.server_address = self.socket.getsockname()[:2]
+        address = self.socket.getsockname()[:2]
+        self.server_address = address
+        self.server_name, self.server_port = address
 
     def start(self) -> None:
         """Start serving."""
@@ -77,6 +80,7 @@ class Handler(BaseHTTPRequestHandler):
 
     @override
     def parse_request(self) -> bool:
+        """Read the headers up to their empty line or to `MAX_HEAD_BYTES`, and let the base class parse only those."""
         stream = self.rfile
         head = bytearray()
         while line := stream.readline(MAX_HEAD_BYTES - len(head)).lstrip(b"\r\n"):

@@ -3,6 +3,10 @@
 The operator posts a *task*, and polls its *view* by posting it again. A task is identified by job, round, base model
 and settings, and not by its *destination*, the attempt to which the result goes. So after a failed attempt, a client
 uploads again without training again.
+
+The *base* is the committed model that a task starts from; in `Meaning`, it is a frozen pretrained model. A *term* is
+a number that rises when another operator or aggregator takes over, and a *boot id* names one run of the aggregator. The
+last four classes, from `SurveyedClient` on, only count examples, and are not part of the survey of tables.
 """
 
 from enum import StrEnum
@@ -76,9 +80,11 @@ class ModelTask(Message):
     @property
     def origin(self) -> ModelOrigin:
         """Location of the committed model."""
-        size = self.max_model_bytes
         return ModelOrigin(
-            round=self.base.round, digest=self.base.digest, model_url=self.model_url, max_model_bytes=size
+            round=self.base.round,
+            digest=self.base.digest,
+            model_url=self.model_url,
+            max_model_bytes=self.max_model_bytes,
         )
 
 
@@ -190,8 +196,9 @@ NON_FINITE_METRICS = "left out because they are not finite: "
 
 def non_finite_metrics(problem: str | None) -> list[str]:
     """Return the names of the metrics that an evaluation problem reports as not finite."""
-    text = problem or ""
-    return text.removeprefix(NON_FINITE_METRICS).split(", ") if text.startswith(NON_FINITE_METRICS) else []
+    if problem is None or not problem.startswith(NON_FINITE_METRICS):
+        return []
+    return problem.removeprefix(NON_FINITE_METRICS).split(", ")
 
 
 class EvaluationView(Answer):

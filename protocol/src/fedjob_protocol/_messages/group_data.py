@@ -4,21 +4,23 @@
 into it.
 """
 
-from typing import Any
+from typing import Any, Final
 
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import DataOverride, DataSpec
 
+_UNNAMED: Final = "own"
+"""The name of the data if the manifest states none, as when a trainer reads its own."""
+
 
 def effective_data(data: DataSpec | None, override: DataOverride | None) -> DataSpec:
-    """Return the job's data with an override; one with a name replaces all of them."""
+    """Return the job's data with a group's override. An override that names a data set inherits nothing."""
     if override is None:
-        return data or DataSpec(name="own")
-    overridden = {
-        name: getattr(override, name) for name in override.model_fields_set if getattr(override, name) is not None
-    }
+        return data or DataSpec(name=_UNNAMED)
+    stated = {name: getattr(override, name) for name in override.model_fields_set}
+    overridden = {name: value for name, value in stated.items() if value is not None}
     if override.name is not None or data is None:
-        return DataSpec(**{"name": "own", **overridden})
+        return DataSpec(**{"name": _UNNAMED, **overridden})
     return data.model_copy(update=overridden)
 
 
@@ -27,17 +29,22 @@ def united_parameters(data: DataSpec | None, override: DataOverride) -> dict[str
     shared = data.parameters if data and override.name is None else {}
     overridden = override.parameters or {}
     united = {**shared, **overridden}
-    if isinstance(first := shared.get("recode"), dict) and isinstance(second := overridden.get("recode"), dict):
-        united["recode"] = _united_rules(first, second)
+    job_rules = shared.get("recode")
+    group_rules = overridden.get("recode")
+    if isinstance(job_rules, dict) and isinstance(group_rules, dict):
+        united["recode"] = _united_rules(job_rules, group_rules)
     return united
 
 
-def _united_rules(shared: dict[str, Any], own: dict[str, Any]) -> dict[str, Any]:
-    """Add a group's rules to the job's. Where both set the same part for a column, the group's holds."""
-    united = dict(shared)
-    names = {name_key(name): name for name in shared}
-    for spelt, rule in own.items():
-        name = names.get(name_key(spelt), spelt)
-        earlier = shared.get(name)
-        united[name] = earlier | rule if isinstance(earlier, dict) and isinstance(rule, dict) else rule
+def _united_rules(job_rules: dict[str, Any], group_rules: dict[str, Any]) -> dict[str, Any]:
+    """Merge the rules of ``recode`` by column. Where both set the same field of a rule, the group's value holds."""
+    united = dict(job_rules)
+    job_spellings = {name_key(name): name for name in job_rules}  # the group may write "Age" for the job's "age"
+    for group_spelling, group_rule in group_rules.items():
+        name = job_spellings.get(name_key(group_spelling), group_spelling)
+        job_rule = job_rules.get(name)
+        if isinstance(job_rule, dict) and isinstance(group_rule, dict):
+            united[name] = job_rule | group_rule
+        else:
+            united[name] = group_rule
     return united

@@ -29,11 +29,11 @@ class Need(Message):
 
     peak_bytes: int
     resting_bytes: int
-    """Between its trainings."""
+    """The memory that it keeps between its trainings."""
     gpu_bytes: int = 0
-    """On each GPU that it uses."""
+    """The memory on each GPU that it uses."""
     gpus: int = 1
     is_spread: bool = True
-    """False if it uses the first GPU, whatever its slot."""
+    """False if it uses the first GPU, whichever one it is assigned."""
     can_share: bool = True
     """False if its trainer refuses to share a process."""

@@ -51,6 +51,9 @@ class SumReceipt(Answer):
 
 def largest_sum(rule: SumRule, entries: Sequence[SumEntry]) -> int:
     """Return the largest absolute sum that some updates can have. Within it, no sum of a round can overflow."""
-    share = SUM_LIMIT // rule.participants
-    clipped = share if rule.clip_norm is None else min(rule.clip_norm * ROUNDING * factor(rule.scale_bits), share)
-    return sum(min(rule.weight(entry.examples) * math.ceil(clipped), share) for entry in entries)
+    largest_update = SUM_LIMIT // rule.participants  # with its weight: each participant has an equal share of the limit
+    largest_value = largest_update
+    if rule.clip_norm is not None:  # no value of a clipped update exceeds its norm
+        scaled_norm = rule.clip_norm * ROUNDING * factor(rule.scale_bits)
+        largest_value = math.ceil(min(scaled_norm, largest_update))
+    return sum(min(rule.weight(entry.examples) * largest_value, largest_update) for entry in entries)

@@ -1,7 +1,8 @@
 """Messages between the aggregator and its members, and about their training sessions.
 
 A member is a client that was started elsewhere and registered. It fetches the operator's requests from the aggregator,
-and sends the answers there.
+and sends the answers there. A *session* is one training that a person requests from ``fedjob server``, with a fixed
+number of *slots* for members. A *boot id* names one run of a member's program.
 """
 
 from datetime import datetime

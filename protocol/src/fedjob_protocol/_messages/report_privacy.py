@@ -1,6 +1,7 @@
 """Decide which parts of a training's report may leave a client of a private job.
 
-A field or a notice is withheld unless one of the two sets names it.
+A field or a *notice*, a fixed word for a warning, is withheld unless one of the two sets names it. *Noise* stands for
+differential privacy, and *masks* for secure aggregation.
 """
 
 from typing import Final, TypeVar
@@ -13,7 +14,7 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
         "algorithm_fingerprint",
         "trainer_fingerprint",
         "machine",
-        "meaning",  # if one row could renumber the classes or change the base, no noise would hide that row
+        "meaning",  # hashes of classes and frozen weights; if one row could change these, no noise would hide it
         "spending",
         "state_since",  # with noise, only of a state that the manifest or the class declares
         Notice.STATE_NOT_KEPT,
@@ -24,7 +25,7 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
 TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
     {
         "data_fingerprint",
-        "unread",
+        "unread",  # the names of settings that the trainer has ignored
         Notice.DATA_CHANGED,
         Notice.SECRET_NOISE,
         Notice.STATE_NOT_STORABLE,
@@ -43,6 +44,7 @@ def disclosed(report: Report, privacy: Privacy | None) -> Report:
     if privacy is None:
         return report
     told = ALWAYS_TOLD if privacy.differential else ALWAYS_TOLD | TOLD_WITHOUT_NOISE
-    blanks = {name: default for name, default in TrainingReport() if name not in told}
+    defaults = dict(TrainingReport())
+    blanks = {name: default for name, default in defaults.items() if name not in told}
     notices = tuple(notice for notice in report.notices or () if notice in told)
     return report.model_copy(update=blanks | {"notices": notices or None})

@@ -45,9 +45,9 @@ class NumpyKernels:
         for begin in range(0, values.size, BLOCK_ELEMENTS):
             block = slice(begin, begin + BLOCK_ELEMENTS)
             scaled = values[block] * np.float64(factor(scale_bits))
-            quantized = np.rint(scaled, out=scaled).astype(np.int64)
-            quantized *= weight
-            sums[block] += quantized
+            integers = np.rint(scaled, out=scaled).astype(np.int64)
+            integers *= weight
+            sums[block] += integers
 
 
 Kernels: TypeAlias = NumpyKernels | ModuleType
@@ -64,7 +64,7 @@ class Accumulator:
         self._sums = np.zeros(schema.elements, dtype=np.int64)
         self._large: dict[int, int] = {}
         """By index: the sum of the values that do not fit into 64 bits."""
-        self._indices: list[int] | None = None
+        self._large_indices: list[int] | None = None
         """The sorted indices of `_large`, once they are needed."""
 
     @property
@@ -76,18 +76,18 @@ class Accumulator:
         """Set all sums to zero."""
         self._sums.fill(0)
         self._large.clear()
-        self._indices = None
+        self._large_indices = None
 
     def fold(
         self, kernels: Kernels, begin: int, values: Values, *, scale_bits: int, weight: int, limit: float = math.inf
     ) -> None:
         """Add weight * rint(value * 2^scaleBits) to the sums from index ``begin`` on.
 
-        Values above ``limit``, the result of `fixed_point.fitting`, are summed separately.
+        ``limit`` is the largest absolute value that cannot overflow the sums. Larger ones go into Python's integers.
         """
         if limit < math.inf:
             large = np.flatnonzero(np.abs(values) > limit)
-            self._indices = None
+            self._large_indices = None
             for index, value in zip(large.tolist(), values[large].tolist(), strict=True):
                 earlier_sum = self._large.get(begin + index, 0)
                 self._large[begin + index] = earlier_sum + weight * quantized(value, scale_bits)
@@ -102,11 +102,11 @@ class Accumulator:
     def quotients(self, begin: int, count: int, *, total_weight: int, scale_bits: int) -> Floats:
         """Return the mean of some consecutive elements: sum / (total weight * 2^scaleBits)."""
         quotients = self._sums[begin : begin + count].astype(np.float64)
-        if self._indices is None:
-            self._indices = sorted(self._large)
-        first = bisect_left(self._indices, begin)
-        end = bisect_left(self._indices, begin + count)
-        for index in self._indices[first:end]:
+        if self._large_indices is None:
+            self._large_indices = sorted(self._large)
+        first = bisect_left(self._large_indices, begin)
+        end = bisect_left(self._large_indices, begin + count)
+        for index in self._large_indices[first:end]:
             quotients[index - begin] = float(int(self._sums[index]) + self._large[index])
         quotients /= divisor(total_weight, scale_bits)
         return quotients

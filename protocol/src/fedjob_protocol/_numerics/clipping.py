@@ -17,7 +17,7 @@ PIECE_ELEMENTS: Final = 1 << 16
 
 
 def sum_of_squares(values: Iterable[Values]) -> float:
-    """Return the exact sum of the squares of pieces: it has the same bits in any order and wherever they are staged."""
+    """Return the sum of the squares of all values. `math.fsum` is exact, so the order of the pieces changes no bit."""
     return math.fsum(
         float(np.square(piece[begin : begin + PIECE_ELEMENTS], dtype=np.float64).sum())
         for piece in values
@@ -26,9 +26,9 @@ def sum_of_squares(values: Iterable[Values]) -> float:
 
 
 def clipping(values: Iterable[Values], limit: float | None) -> tuple[float, float | None]:
-    """Return the factor that scales an update to the largest norm, and its norm if it is above that.
+    """Return the factor that scales an update down to ``limit``, and its original norm; ``None`` if it is not clipped.
 
-    The factor is 1 / max(1, ||delta||_2 / M): Sun et al., "Can You Really Backdoor Federated Learning?", 2019, "norm
+    The factor is 1 / max(1, norm / limit): Sun et al., "Can You Really Backdoor Federated Learning?", 2019, "norm
     thresholding of updates".
     """
     if limit is None:
@@ -40,7 +40,7 @@ def clipping(values: Iterable[Values], limit: float | None) -> tuple[float, floa
 
 
 def fold_scaled(fold: Callable[[int, Values], None], begin: int, values: Values, factor: float) -> None:
-    """Fold values that are scaled and rounded to float32 first."""
+    """Scale values, round them to float32, and pass each piece to ``fold`` with its index, counted from ``begin``."""
     for offset in range(0, values.size, PIECE_ELEMENTS):
         scaled = values[offset : offset + PIECE_ELEMENTS].astype(np.float64) * factor
         fold(begin + offset, scaled.astype(np.float32))

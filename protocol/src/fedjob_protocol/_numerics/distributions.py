@@ -17,13 +17,18 @@ _TINY: Final = 1e-300
 def p_value(statistic: float, degrees: int | None) -> float:
     """Return the two-sided p of Student's t; without degrees of freedom, of the normal distribution."""
     square = statistic * statistic
-    if degrees is None or not _TINY < square < 1 / _TINY:
+    is_extreme = not _TINY < square < 1 / _TINY  # p is then about 1 or 0 in both cases, and `f_tail` could overflow
+    if degrees is None or is_extreme:
         return math.erfc(abs(statistic) / math.sqrt(2))
-    return f_tail(square, 1, degrees)
+    return f_tail(square, degrees=1, residual_degrees=degrees)  # the square of t has this F distribution
 
 
 def chi_squared_tail(statistic: float, degrees: int) -> float:
-    """Return the probability of a larger chi-squared, by the sums 26.4.4 and 26.4.5 of Abramowitz and Stegun."""
+    """Return the probability of a larger chi-squared, by the sums 26.4.4 and 26.4.5 of Abramowitz and Stegun.
+
+    With h = statistic / 2, it is the sum of h^p exp(-h) / Γ(p + 1) over the powers p = 0, 1, … below degrees / 2. For
+    odd degrees, the powers are 1/2, 3/2, …, and erfc(√h) is added.
+    """
     half = max(statistic / 2, _TINY)
     is_odd = degrees % 2 == 1
     first_power = 0.5 if is_odd else 0.0
@@ -35,7 +40,7 @@ def chi_squared_tail(statistic: float, degrees: int) -> float:
 
 def f_tail(statistic: float, degrees: int, residual_degrees: int) -> float:
     """Return the probability of a larger F, which is the regularised incomplete beta function I(x; a, b)."""
-    if not statistic > _TINY:
+    if not statistic > _TINY:  # also NaN
         return 1.0
     square = statistic * degrees
     a = residual_degrees / 2
@@ -43,6 +48,7 @@ def f_tail(statistic: float, degrees: int, residual_degrees: int) -> float:
     x = residual_degrees / (residual_degrees + square)
     one_minus_x = square / (residual_degrees + square)
     log_beta = math.lgamma(a) + math.lgamma(b) - math.lgamma(a + b)
+    # The factor before the fraction is x^a (1 - x)^b / B(a, b).
     factor = math.exp(b * math.log(one_minus_x) - a * math.log1p(square / residual_degrees) - log_beta)
     # The fraction converges quickly only for small x. Otherwise, I(x; a, b) = 1 - I(1 - x; b, a) helps.
     if x < (a + 1) / (a + b + 2):
@@ -84,4 +90,5 @@ def _continued_fraction(a: float, b: float, x: float) -> float:
 
 
 def _nonzero(value: float) -> float:
+    """Replace zero by a tiny number, by which the next step can divide."""
     return value or _TINY

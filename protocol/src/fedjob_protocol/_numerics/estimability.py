@@ -9,6 +9,9 @@ A column is *aliased* if it follows from earlier ones; as in R, it is left out. 
 A direction is *flat* if the likelihood has its maximum at infinity there, as for a category without events. The steps
 follow it until its rows have no weight left, which leaves the other coefficients at their limits (Geyer, Electronic
 Journal of Statistics 3, 2009).
+
+The *gain* of a step is the decrease of the deviance that it promises. All columns are *standardised*: they are scaled,
+so that one threshold suits them all.
 """
 
 from typing import Any, Final, NamedTuple
@@ -18,9 +21,9 @@ import numpy as np
 from fedjob_protocol._numerics.array_types import Floats
 
 ALIASED: Final = 1e-11
-"""The share of a column's information that earlier columns must leave. Sums of products have no more digits."""
+"""A column is aliased if earlier ones leave less than this share of its information. Less may be only rounding."""
 FLAT: Final = 1e-9
-"""The share of its first information below which a direction can be flat."""
+"""A direction can be flat once its information has fallen below this share of its value at the start."""
 MAX_STEPS: Final = 80
 """The steps after which a fit counts as not converged. Following a flat direction takes dozens."""
 STALLED: Final = 1e-10
@@ -68,7 +71,8 @@ def basis_of(information: Floats, rows: int) -> ColumnBasis:
         for _ in range(2):  # the second pass removes the rounding of the first
             direction -= earlier @ (earlier.T @ (information @ direction))  # noqa: PLW2901
         remaining_information = direction @ information @ direction
-        if remaining_information > ALIASED * information[position, position] + _ROUNDING * rows:
+        threshold = ALIASED * information[position, position] + _ROUNDING * rows
+        if remaining_information > threshold:
             directions[:, rank] = direction / np.sqrt(remaining_information)
             rank += 1
         else:
@@ -110,5 +114,10 @@ def capped(change: Floats, parameters: Floats) -> Floats:
 
 
 def are_unbounded(directions: Floats, flat: Floats, to_units: Floats) -> Any:
-    """Return for each coefficient, in the units of the files, whether a flat direction changes it."""
-    return np.linalg.norm(to_units @ flat, axis=1) > _INVOLVED * np.linalg.norm(to_units @ directions, axis=1)
+    """Return for each coefficient whether a flat direction changes it, so that it has no finite estimate.
+
+    The matrix ``to_units`` converts standardised coefficients to those for the columns as the sites' files have them.
+    """
+    change_along_flat = np.linalg.norm(to_units @ flat, axis=1)
+    change_along_all = np.linalg.norm(to_units @ directions, axis=1)
+    return change_along_flat > _INVOLVED * change_along_all

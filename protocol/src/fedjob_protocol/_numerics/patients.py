@@ -91,7 +91,7 @@ def rows_for_patients(least: int, patients: Array | None) -> int:
     _, row_counts = np.unique(patients, return_counts=True)
     descending = np.sort(row_counts)[::-1]
     most_rows_of_fewer = int(descending[: least - 1].sum())
-    return 1 << most_rows_of_fewer.bit_length()
+    return 1 << most_rows_of_fewer.bit_length()  # the next power of two above it
 
 
 def counted_unit(patients: Array | None) -> str:

@@ -1,9 +1,9 @@
 """Updates with 16 or 8 bits for each value: rounding, the file, and reading it as float32.
 
-The file is safetensors. A narrow tensor is ``F16`` or ``I8`` instead of ``F32``. The ``F32`` tensor `SCALES` has one
-factor for each `BLOCK` values of each narrow tensor, in the order of their names. A value stands for its product with
-its factor in float32. Only the client rounds; aggregator, hosts and parties all add these products. So single uploads,
-partial sums and masked sums give the same model.
+The file is safetensors. A *narrow* tensor is ``F16`` or ``I8`` instead of ``F32``. The ``F32`` tensor `SCALES` has one
+*scale*, a factor, for each `BLOCK` values of each narrow tensor, in the order of their names. A value stands for its
+product with its factor in float32. Only the client rounds, and every program that adds updates adds these products. So
+single uploads, partial sums and masked sums give the same model.
 
 ``I8`` is rounded up or down at random, with the probabilities that make it unbiased (Alistarh et al., "QSGD", 2017,
 section 3.1, with the largest value of a block as its norm). Rounding to the nearest integer would lose the small steps
@@ -32,7 +32,7 @@ PIECE: Final = 1 << 18
 """Values that are converted at a time. It is a multiple of the pieces in which `_numerics.clipping` sums."""
 DTYPES: Final[Mapping[UpdateType, DType]] = {UpdateType.FLOAT16: DType.F16, UpdateType.INT8: DType.I8}
 _SMALLEST_SCALE: Final = np.float32(2.0**-100)
-"""No product is then subnormal, which some processes flush to zero."""
+"""With at least this factor, no product is a subnormal float, which some processes would flush to zero."""
 
 Read: TypeAlias = Callable[[int, int], Iterable[memoryview]]
 """Yields the bytes of a file between two offsets, in blocks of whole values."""
@@ -50,17 +50,18 @@ def scales_spec(specs: Iterable[TensorSpec]) -> TensorSpec:
 
 
 def _num_blocks(spec: TensorSpec) -> int:
-    return -(-spec.elements // BLOCK)
+    return -(-spec.elements // BLOCK)  # rounded up
 
 
 def rounded(values: Values, dtype: DType, bits: np.random.BitGenerator) -> tuple[npt.NDArray[Any], Values]:
-    """Return the narrow values and the factors of consecutive blocks. If a value is not finite, neither is a factor."""
+    """Return the narrow values, and the factor of each block. A block with NaN or infinity gets such a factor."""
     padding = -values.size % BLOCK
     padded = np.pad(values, (0, padding)) if padding else values
     blocks = padded.reshape(-1, BLOCK)
     largest = np.maximum(blocks.max(axis=1), -blocks.min(axis=1))
     with np.errstate(all="ignore"):
-        if dtype is DType.F16:  # a power of two keeps every value that has 11 significant bits
+        if dtype is DType.F16:
+            # Dividing by a power of two loses no bit. This one takes the largest value just below 2^15, which fits F16.
             _, exponents = np.frexp(largest)
             powers_of_two = np.ldexp(np.ones_like(largest), exponents - 15)
             scales = np.where(np.isfinite(largest), powers_of_two, largest)
@@ -68,7 +69,7 @@ def rounded(values: Values, dtype: DType, bits: np.random.BitGenerator) -> tuple
             scales = largest / np.float32(127)
         scales = np.maximum(scales, _SMALLEST_SCALE)
         scaled = blocks / scales[:, None]
-        if dtype is DType.I8:
+        if dtype is DType.I8:  # floor(12.3 + uniform) is 13 with probability 0.3
             scaled += _uniform(bits, scaled.size).reshape(scaled.shape)
             np.clip(np.floor(scaled, out=scaled), -127, 127, out=scaled)
         return scaled.reshape(-1)[: values.size].astype(dtype.numpy), scales
@@ -76,6 +77,7 @@ def rounded(values: Values, dtype: DType, bits: np.random.BitGenerator) -> tuple
 
 def _uniform(bits: np.random.BitGenerator, count: int) -> Values:
     """Return numbers between 0 and 1 from raw bits, which unlike NumPy's distributions are the same in all versions."""
+    # Each raw word of 64 bits gives four numbers of 16 bits.
     numbers = bits.random_raw(count // 4).astype("<u8", copy=False).view("<u2").astype(np.float32)
     numbers += np.float32(0.5)
     numbers *= np.float32(2.0**-16)
@@ -110,9 +112,9 @@ def widened(data: memoryview, dtype: DType, scales: Values, begin: int) -> Value
     """Return consecutive values of a narrow tensor, from its element ``begin`` on. They may not be finite."""
     narrow = np.frombuffer(data, dtype=dtype.numpy)
     first_block, offset = divmod(begin, BLOCK)
-    num_blocks = -(-(offset + narrow.size) // BLOCK)
+    num_blocks = -(-(offset + narrow.size) // BLOCK)  # rounded up
     blocks = np.zeros((num_blocks, BLOCK), np.float32)
-    values = blocks.reshape(-1)[offset : offset + narrow.size]
+    values = blocks.reshape(-1)[offset : offset + narrow.size]  # a view, so scaling the blocks scales the values
     with np.errstate(all="ignore"):
         values[:] = narrow
         blocks *= scales[first_block : first_block + num_blocks, None]
@@ -120,7 +122,7 @@ def widened(data: memoryview, dtype: DType, scales: Values, begin: int) -> Value
 
 
 def weighted_pieces(header: Header, read: Read) -> Iterator[tuple[int, Values]]:
-    """Yield the values of a valid upload, apart from its float64 tensors, in the order of the tensors' names.
+    """Yield the values of a valid upload that get the client's weight: all tensors but the float64 ones, by name.
 
     Each piece comes with the index of its first element, and is valid until the next one. All but the last have `PIECE`
     values whatever the tensors are, so that an update's norm has the same bits wherever it is computed.
@@ -134,10 +136,10 @@ def weighted_pieces(header: Header, read: Read) -> Iterator[tuple[int, Values]]:
             count = min(rest.size, piece.size - filled)
             piece[filled : filled + count] = rest[:count]
             rest = rest[count:]
-            filled = filled + count
+            filled += count
             if filled == piece.size:
                 yield begin, piece
-                begin = begin + filled
+                begin += filled
                 filled = 0
     if filled:
         yield begin, piece[:filled]

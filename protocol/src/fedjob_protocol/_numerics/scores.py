@@ -64,7 +64,7 @@ def ordered_pairs(ascending: Sequence[Bin]) -> float:
 
 def pooled_metrics(sums: Mapping[str, int]) -> dict[str, float]:
     """Return the metrics that follow from the sums."""
-    totals = {name: from_fixed(total) for name, total in sums.items() if "/" not in name}
+    totals = {name: from_fixed(total) for name, total in sums.items() if "/" not in name}  # without the bins
     ratios = {
         "loss": ("loss", "rows"),
         "accuracy": ("correct", "rows"),
@@ -76,12 +76,14 @@ def pooled_metrics(sums: Mapping[str, int]) -> dict[str, float]:
     for name, (numerator, denominator) in ratios.items():
         if numerator in totals and totals.get(denominator, 0) >= 1:
             metrics[name] = totals[numerator] / totals[denominator]
-    if totals.get("yes", 0) >= 1 and totals.get("no", 0) >= 1:
+    has_both_classes = totals.get("yes", 0) >= 1 and totals.get("no", 0) >= 1
+    if has_both_classes:
+        # Bins lose the order of similar probabilities. "unbinned" restores it for the pairs within each client.
         rightly_ordered = ordered_pairs(bins(sums)) + totals.get("unbinned", 0)
         metrics["auc"] = rightly_ordered / (totals["yes"] * totals["no"])
     predicts_values = "y" in totals and "yy" in totals
-    if predicts_values and metrics.get("loss", -1) >= 0:
-        metrics["rmse"] = math.sqrt(metrics["loss"])
+    if predicts_values and "loss" in metrics and metrics["loss"] >= 0:
+        metrics["rmse"] = math.sqrt(metrics["loss"])  # the loss is the mean squared error
         _, squared_deviations = centred(round(totals["rows"]), sums["y"], sums["yy"])
         if squared_deviations:
             metrics["r2"] = 1 - totals["loss"] / squared_deviations

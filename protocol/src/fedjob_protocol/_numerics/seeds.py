@@ -21,4 +21,5 @@ def _digest(*parts: str | int) -> bytes:
 
 
 def _seed(*parts: str | int) -> int:
+    """Return the first `SEED_BITS` bits of the digest of some parts."""
     return int.from_bytes(_digest(*parts)[:8], "big") >> (64 - SEED_BITS)

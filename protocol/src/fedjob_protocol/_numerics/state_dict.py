@@ -41,15 +41,21 @@ def as_type(array: AnyArray, dtype: str | None) -> AnyArray:
 def packed(arrays: Mapping[str, AnyArray]) -> tuple[Constant, ...]:
     """Compress constants, the smallest first; leave out those that exceed the limits."""
     names_by_content: dict[tuple[str, tuple[int, ...], str], list[str]] = {}
-    room = MAX_PACKED
+    packed_room = MAX_PACKED
     unpacked_room = MAX_CONSTANT_BYTES
-    for name, array in sorted(arrays.items(), key=lambda item: item[1].nbytes):
-        if (unpacked_room := unpacked_room - array.nbytes) < 0:
+    for name in sorted(arrays, key=lambda name: arrays[name].nbytes):
+        array = arrays[name]
+        unpacked_room -= array.nbytes
+        if unpacked_room < 0:
             break
-        key = array.dtype.name, array.shape, b64encode(zlib.compress(array.tobytes())).decode()
-        if (size := len(name) + (0 if key in names_by_content else len(key[2]))) <= room:
-            room -= size
-            names_by_content.setdefault(key, []).append(name)
+        compressed = b64encode(zlib.compress(array.tobytes())).decode()
+        content = (array.dtype.name, array.shape, compressed)
+        size = len(name)
+        if content not in names_by_content:  # equal tensors are stored once
+            size += len(compressed)
+        if size <= packed_room:
+            packed_room -= size
+            names_by_content.setdefault(content, []).append(name)
     return tuple(
         Constant(names=tuple(names), dtype=dtype, shape=shape, data=data)
         for (dtype, shape, data), names in names_by_content.items()
@@ -60,13 +66,16 @@ def unpacked(constants: Iterable[Constant]) -> dict[str, AnyArray]:
     """Return constants by name; raise `ValueError` if they are damaged or too large."""
     arrays: dict[str, AnyArray] = {}
     room = MAX_CONSTANT_BYTES
-    for item in constants:
-        size = prod(item.shape) * np.dtype(item.dtype).itemsize
-        if (room := room - size * max(len(item.names), 1)) < 0:
+    for constant in constants:
+        size = prod(constant.shape) * np.dtype(constant.dtype).itemsize
+        room -= size * max(len(constant.names), 1)
+        if room < 0:
             raise ValueError(f"the constants have more than {MAX_CONSTANT_BYTES} bytes")
         try:
-            data = zlib.decompressobj().decompress(b64decode(item.data), size + 1)
+            # The limit bounds the memory. With its spare byte, data that are too long do not fit the shape below.
+            data = zlib.decompressobj().decompress(b64decode(constant.data), size + 1)
         except zlib.error as error:
             raise ValueError(str(error)) from error
-        arrays |= dict.fromkeys(item.names, np.frombuffer(data, item.dtype).reshape(item.shape))
+        array = np.frombuffer(data, constant.dtype).reshape(constant.shape)
+        arrays |= dict.fromkeys(constant.names, array)
     return arrays

@@ -14,13 +14,14 @@ from typing import Annotated, Final, TypeAlias
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema
 
 ONE: Final = 1 << 128
+"""The integer that stands for the number 1."""
 LARGEST: Final = 2.0**112
 """Largest absolute value of one client: 2^14 clients stay below 2^127."""
 MAX_SUMS: Final = 4096
 
 
 def to_fixed(value: float | Fraction) -> int:
-    """Round a number to the nearest multiple; raise `ValueError` if it is too large or not finite."""
+    """Return a number in units of 2^-128, rounded; raise `ValueError` if it is too large or not finite."""
     if not -LARGEST <= value <= LARGEST:
         raise ValueError(f"{float(value):.4g} cannot be added up: the limit is {LARGEST:.4g}")
     return round(value * ONE)
@@ -44,7 +45,8 @@ def _parsed(value: object) -> int:
     """Read a sum from an integer, or from the text that `_text` writes."""
     if isinstance(value, str):
         mantissa, exponent = map(int, value[:100].split("p"))
-        value = mantissa << (exponent + 128) if abs(exponent) <= 128 else None
+        if abs(exponent) <= 128:  # otherwise it stays a text, and is refused below
+            value = mantissa << (exponent + 128)
     if not isinstance(value, int) or value.bit_length() > 255:
         raise ValueError("expected a sum of at most 256 bits, such as 3p-1")
     return value
@@ -66,7 +68,10 @@ def added(vectors: Iterable[Mapping[str, int]]) -> dict[str, int]:
 
 
 def power_sums(count: int, mean: float, squared_deviations: float) -> tuple[int, int]:
-    """Return Σx and Σx² from centred figures. The conversion is exact, so a large mean costs the spread no digits."""
+    """Return Σx and Σx² in units of 2^-128, from the mean and the sum of the squared deviations from it.
+
+    It computes in fractions: in floats, the square of a large mean would swallow the digits of a small spread.
+    """
     exact = Fraction(mean)
     return to_fixed(count * exact), to_fixed(Fraction(squared_deviations) + count * exact**2)
 

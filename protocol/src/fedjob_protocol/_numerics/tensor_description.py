@@ -64,13 +64,15 @@ class ModelDescription(Answer):
 def description_of(metadata: Mapping[str, str]) -> ModelDescription | None:
     """Return the description in the metadata of an initial model; raise `ValueError` if it is not valid."""
     text = metadata.get(DESCRIPTION_KEY)
-    if text is not None and len(text) > MAX_DESCRIPTION:
+    if text is None:
+        return None
+    if len(text) > MAX_DESCRIPTION:
         raise ValueError(f"it has {len(text)} characters, the limit is {MAX_DESCRIPTION}")
-    return None if text is None else ModelDescription.model_validate_json(text)
+    return ModelDescription.model_validate_json(text)
 
 
 def statistics_among(names: Iterable[str], description: ModelDescription | None) -> frozenset[str]:
-    """Return the statistics of a model; without a description, judge by their names."""
+    """Return the tensors that are measured and not learned, such as BatchNorm's. Without a description, go by names."""
     if description is None:
         return frozenset(name for name in names if name.endswith(STATISTICS))
     return frozenset(description.statistics).intersection(names)

@@ -44,7 +44,7 @@ MAX_NAME_CHARACTERS: Final = 1024
 MAX_TENSOR_BYTES: Final = 1 << 60
 """Larger shapes are refused whatever the file's length, so that no product can overflow elsewhere."""
 BLOCK_BYTES: Final = 1 << 20
-_KEPT_HEADER_BYTES: Final = 128 << 10
+_MAX_CACHED_HEADER_BYTES: Final = 128 << 10
 
 METADATA_KEY: Final = "__metadata__"
 OTHER_DTYPES: Final = frozenset(
@@ -103,7 +103,7 @@ class TensorSpec:
         return self.elements * self.dtype.bytes
 
 
-_FIELDS: Final = attrgetter("name", "dtype", "shape")
+_NAME_DTYPE_SHAPE: Final = attrgetter("name", "dtype", "shape")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,7 +117,7 @@ class Placement:
 
 @dataclass(frozen=True, kw_only=True)
 class TensorSchema:
-    """The tensors of a model or a delta, ordered by name; see `TensorSchema.of`."""
+    """The tensors of a model or an update, ordered by name; see `TensorSchema.of`."""
 
     tensors: tuple[TensorSpec, ...]
 
@@ -129,7 +129,7 @@ class TensorSchema:
     @classmethod
     def of(cls, tensors: Iterable[TensorSpec]) -> "TensorSchema":
         """Return the schema of tensors in any order."""
-        return _schema(tuple(map(_FIELDS, tensors)))
+        return _schema(tuple(map(_NAME_DTYPE_SHAPE, tensors)))
 
     @classmethod
     def of_arrays(cls, arrays: Mapping[str, Array]) -> "TensorSchema":
@@ -226,7 +226,7 @@ def header_end(prefix: Block, total_bytes: int, *, max_header_bytes: int = MAX_H
     Raises:
         Refusal: ``malformed-weights``: the header does not fit into the file; ``too-large``: it exceeds the limit.
     """
-    if total_bytes < LENGTH_BYTES + 2 or len(prefix) < LENGTH_BYTES:
+    if total_bytes < LENGTH_BYTES + 2 or len(prefix) < LENGTH_BYTES:  # the shortest header is "{}"
         raise _malformed(f"a safetensors file has at least {LENGTH_BYTES + 2} bytes, this one has {total_bytes}")
     length = int.from_bytes(prefix[:LENGTH_BYTES], "little")
     if length > total_bytes - LENGTH_BYTES:
@@ -246,8 +246,10 @@ def parse_header(header: Block, total_bytes: int, *, narrow: Collection[DType] =
         Refusal: ``malformed-weights``, ``wrong-dtype`` or ``too-large``.
     """
     text = bytes(header[LENGTH_BYTES:])
-    is_kept = len(text) <= _KEPT_HEADER_BYTES and METADATA_KEY.encode() not in text
-    return (_parse_once if is_kept else _parse)(text, total_bytes, tuple(narrow))
+    # The updates of all clients and rounds have the same header. That of a checkpoint has metadata, and differs.
+    is_worth_caching = len(text) <= _MAX_CACHED_HEADER_BYTES and METADATA_KEY.encode() not in text
+    parse = _parse_once if is_worth_caching else _parse
+    return parse(text, total_bytes, tuple(narrow))
 
 
 def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...]) -> Header:
@@ -256,9 +258,8 @@ def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...]) -> Header:
     metadata = _metadata(entries.pop(METADATA_KEY, {}))
     if len(entries) > MAX_TENSORS:
         raise Refusal(ErrorCode.TOO_LARGE, f"the file has {len(entries)} tensors, the limit is {MAX_TENSORS}")
-    placements = sorted(
-        (_placement(name, entry, narrow) for name, entry in entries.items()), key=lambda item: (item.begin, item.end)
-    )
+    placements = [_placement(name, entry, narrow) for name, entry in entries.items()]
+    placements.sort(key=lambda placement: (placement.begin, placement.end))
     _check_tiling(placements, total_bytes - data_begin)
     return Header(
         schema=TensorSchema.of(placement.spec for placement in placements),
@@ -268,7 +269,7 @@ def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...]) -> Header:
     )
 
 
-_parse_once: Final = lru_cache(maxsize=4)(_parse)  # the updates of all clients and rounds have the same header
+_parse_once: Final = lru_cache(maxsize=4)(_parse)
 
 
 def read_header(buffer: Block) -> Header:
@@ -296,7 +297,7 @@ def _load_json(text: bytes) -> dict[str, Any]:
         raise _malformed(f"the header starts with {text[:16]!r}, not with an opening brace")
     try:
         entries = json.loads(
-            text.decode("utf-8"), object_pairs_hook=_unique, parse_constant=_no_constant, parse_float=_no_constant
+            text.decode("utf-8"), object_pairs_hook=_unique, parse_constant=_refuse_float, parse_float=_refuse_float
         )
     except (ValueError, RecursionError) as error:
         raise _malformed(f"the header is not JSON: {str(error)[:200]}") from error
@@ -311,7 +312,7 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return entries
 
 
-def _no_constant(text: str) -> NoReturn:
+def _refuse_float(text: str) -> NoReturn:
     raise _malformed(f"the header has the number {text[:40]}, only whole numbers are allowed")
 
 
@@ -348,9 +349,9 @@ def _dtype(name: str, value: Any, narrow: Collection[DType]) -> DType:
 def _shape(name: str, value: Any) -> tuple[int, ...]:
     if not _are_counts(value) or len(value) > MAX_RANK:
         raise _malformed(f"tensor {quote(name)}: shape {quote(value)} is not a list of at most {MAX_RANK} sizes")
-    size = 8
+    size = DType.F64.bytes  # the widest type
     for length in value:
-        size *= max(length, 1)
+        size *= max(length, 1)  # an empty axis must not hide a huge one
         if size > MAX_TENSOR_BYTES:
             raise _malformed(f"tensor {quote(name)}: shape {quote(value)} is larger than any file")
     return tuple(value)
@@ -362,6 +363,7 @@ def _are_counts(value: Any) -> bool:
 
 
 def _check_tiling(placements: list[Placement], data_bytes: int) -> None:
+    """Refuse sorted placements unless they cover the data without gaps or overlaps."""
     position = 0
     for placement in placements:
         if placement.begin != position:
@@ -385,7 +387,9 @@ def header_bytes(schema: TensorSchema, metadata: Mapping[str, str] | None = None
     Raises:
         Refusal: ``malformed-weights``: a name is too long, not UTF-8 or ``__metadata__``.
     """
-    return _header_with(schema, {METADATA_KEY: dict(sorted(metadata.items()))}) if metadata else schema.plain_header
+    if not metadata:
+        return schema.plain_header
+    return _header_with(schema, {METADATA_KEY: dict(sorted(metadata.items()))})
 
 
 def _header_with(schema: TensorSchema, entries: dict[str, Any]) -> bytes:
@@ -480,7 +484,8 @@ class Digest:
 def xxh3_of(data: Iterable[Block] | Block) -> str:
     """Return the ``xxh3-128:…`` of bytes, or of consecutive blocks of bytes."""
     digest = Digest("xxh3-128")
-    for block in [data] if isinstance(data, Block) else data:
+    blocks: Iterable[Block] = [data] if isinstance(data, Block) else data
+    for block in blocks:
         digest.update(block)
     return digest.digest()
 

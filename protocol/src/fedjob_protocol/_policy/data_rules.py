@@ -1,7 +1,7 @@
 """A site's rules on the data set that a job names: that it is offered, in which format, and for which purpose.
 
-Each rule takes the job and the facts of the site's policy, and yields the reasons to refuse. No file is read, so both
-a site and the coordinator's forecast apply these rules.
+Each rule takes the job and the site's *terms*, the facts of its policy, and yields the reasons to refuse. No file is
+read, so both a site and the coordinator's forecast apply these rules. In messages, a *member* is a site's client.
 """
 
 from collections.abc import Iterator, Mapping
@@ -21,13 +21,15 @@ RECORD_RULE: Final = "require.recordPrivacy"
 def data_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
     """Demand that a job uses the whole of a data set that the site offers, and that its model can read it."""
     data = job.data
-    if data.path is not None or any("path" in name.lower() for name in data.parameters):
+    names_files = data.path is not None or any("path" in name.lower() for name in data.parameters)
+    if names_files:
         yield Objection("data: a job cannot name files of a member, only data that it was started with")
     offered = terms.data.get(data.name)
     if offered is None:
         yield from _unlisted_data_objections(job, terms)
         return
-    if offered.is_file and (data.partition or data.max_train_samples or data.max_test_samples):
+    chooses_part = bool(data.partition or data.max_train_samples or data.max_test_samples)
+    if offered.is_file and chooses_part:
         # An update that was trained on a single chosen example reveals it.
         remedy = "remove partition, maxTrainSamples and maxTestSamples from the job's data"
         yield Objection(f"data: a member uses all of its data {data.name}; a job cannot choose a part: {remedy}")
@@ -35,6 +37,7 @@ def data_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
 
 
 def _unlisted_data_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
+    """Refuse data that the site does not list. Without a policy file, generated data and a trainer's own pass."""
     name = job.data.name
     is_generated = name in DATA_SETS and name not in DATA_SETS_WITH_PATH
     trainer_finds_data = job.trainer is not None
@@ -53,12 +56,12 @@ def format_objections(job: ClientConfig, offered: DataTerms) -> Iterator[Objecti
         return
     name = job.data.name
     model = job.model.name
-    needed = model_traits(model).data_set
+    needed = model_traits(model).data_set  # the one format that it reads, such as images; most models name none
     if needed and offered.format != needed:
         remedy = f"use other data, or set `name: {needed}` for it in the site's policy"
         advice = f"the site offers it as {offered.format or 'other files'}"
         yield Objection(f"data: the model {model} needs {name} as {needed}; {remedy}", advice)
-    elif not needed and offered.holds_examples:
+    elif not needed and offered.holds_examples:  # images or texts
         yield Objection(f"data: the model {model} cannot read {name}, which has {offered.format}; use another")
 
 
@@ -81,7 +84,7 @@ def chosen_label_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Obj
     offered = terms.data.get(job.data.name)
     label = job.data.parameters.get("label")
     if offered is not None and offered.holds_examples and label is not None:
-        yield from parameter_objections(job.data.name, {"label": str(label)}, {"label": offered.label})
+        yield from parameter_objections(job.data.name, by_job={"label": str(label)}, by_site={"label": offered.label})
 
 
 def parameter_objections(name: str, by_job: Mapping[str, object], by_site: Mapping[str, object]) -> Iterator[Objection]:

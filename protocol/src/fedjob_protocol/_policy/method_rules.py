@@ -1,7 +1,9 @@
 """A site's rules on the method of a job: its workload, algorithm, trainer, length of training, and model.
 
-Each rule takes the job and the facts of the site's policy, and yields the reasons to refuse. Algorithms and trainers
-are compared by name, before anything is imported. Both a site and the coordinator's forecast apply these rules.
+Each rule takes the job and the site's *terms*, the facts of its policy, and yields the reasons to refuse. Algorithms
+and trainers are compared by name, before anything is imported. Both a site and the coordinator's forecast apply these
+rules. A *workload* is a kind of job with further rules of its own, such as a study. The *traits* of an algorithm are
+its declared needs, such as memory at each site.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -59,7 +61,8 @@ def algorithm_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Object
     """Check a job's algorithm by its name and declared traits. Loading it later verifies the traits."""
     name = job.site_algorithm.name
     traits = job.traits
-    if name in TRAITS and not traits.has_site_code:
+    is_built_in = name in TRAITS
+    if is_built_in and not traits.has_site_code:  # a site does the same for FedAvg, Krum and the like
         name = PLAIN_UPDATES
     if name not in terms.algorithms and name not in implied_algorithms(terms.trainers):
         meaning = ", which stands for all strategies that take plain updates," if name == PLAIN_UPDATES else ""
@@ -79,7 +82,8 @@ def _baseline_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Object
     if job.privacy and job.privacy.differential:
         yield Objection("report.localBaseline: a job with differential privacy cannot have it; remove one of them")
     declines_report = terms.training is not None and not terms.training.reports_baseline
-    if terms.has_policy_file and declines_report and not job.keeps_comparison:
+    asks_for_report = not job.keeps_comparison  # in a private job, the figures of that model stay at the site
+    if terms.has_policy_file and declines_report and asks_for_report:
         remedy = "write `report: {localBaseline: true}` in the site's policy, or remove spec.training.localBaseline"
         yield Objection(f"report.localBaseline: this site does not report on a model of its own; {remedy}")
 
@@ -106,7 +110,8 @@ def _has_model(job: ClientConfig) -> bool:
 def alternatives(name: str, allowed: Sequence[str]) -> str:
     """Advise a coordinator whose job needs a name that a site does not list."""
     advice = f"the site allows only {shortened(allowed, 8)}" if allowed else "the site allows none"
-    if module_of(name) and not name.startswith(BUILT_IN):
+    is_user_class = bool(module_of(name)) and not name.startswith(BUILT_IN)  # both forms have a colon
+    if is_user_class:
         advice += "; you can also send the module from the manifest's folder"
     return advice
 
@@ -141,7 +146,10 @@ def _length_objections(unit: str, count: int, limit: int, *, counts_twice: bool)
 
 
 def _counts_twice(job: ClientConfig | None, limits: TrainingLimits) -> bool:
-    """Return whether a job also trains a local baseline that the policy has not asked for."""
+    """Return whether a job doubles its training, by a local baseline to which the policy has not agreed.
+
+    Only a private job can: it keeps the comparison at the site, and so needs no ``report.localBaseline``.
+    """
     if job is None or limits.reports_baseline:
         return False
     return job.keeps_comparison and job.traits.trains

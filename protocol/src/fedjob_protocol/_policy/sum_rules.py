@@ -26,7 +26,10 @@ def state_objections(job: ClientConfig) -> Iterator[Objection]:
 
 
 def roster_leak(absent: Sequence[str], *, may_skip_sites: bool) -> dict[str, str]:
-    """Return the leak, by its name, of a job that lacks the ``absent`` sites or whose rounds may skip some."""
+    """Return ``{name: message}`` for the leak of a job that lacks the ``absent`` sites, or whose rounds may skip some.
+
+    The *roster* is the list of the sites in a sum.
+    """
     if absent:
         problem = f"the job leaves out {shortened(absent, 5)}, whose sums a second job with all sites would show"
         return {CHANGING_ROSTER: f"{problem}; let all sites take part"}
@@ -37,7 +40,7 @@ def roster_leak(absent: Sequence[str], *, may_skip_sites: bool) -> dict[str, str
 
 
 def weight_leak(job: ClientConfig, weighting: Weighting) -> dict[str, str]:
-    """Return the leak, by its name, of a job that weights the updates of its sites."""
+    """Return ``{name: message}`` for the leak of a job that weights the updates of its sites."""
     if weighting is not Weighting.UNIFORM and job.traits.trains:
         return {UNEQUAL_WEIGHTS: "the sites would have different weights; set strategy.weighting: Uniform"}
     return {}

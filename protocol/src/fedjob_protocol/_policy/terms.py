@@ -50,9 +50,9 @@ class DataTerms:
     is_file: bool = False
     """True if it is read from the site's files, and not generated."""
     class_columns: frozenset[str] = frozenset()
-    """Keys of the columns that are known to hold words, or yes and no."""
+    """Normalised names of the columns that are known to hold words, or yes and no."""
     number_columns: frozenset[str] = frozenset()
-    """Keys of the columns that are known to hold measurements."""
+    """Normalised names of the columns that are known to hold measurements."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,7 +2,10 @@
 
 Each output has its row in the manual, which ``make generate`` writes, and a function that words it for one job. The
 consent screen, ``fedjob-client check`` and the audit log all print `what_leaves` and `caveats`, so these depend on no
-row of the site. A workload declares its own outputs in its part ``policy``.
+row of the site. A *workload*, a kind of job such as a study, declares its own outputs in its ``policy.py``.
+
+Each group below follows the functions that word its outputs. A function yields no line if the job does not get that
+output. The names in backticks, such as ``join``, are the values of ``task`` in the audit log.
 """
 
 from collections.abc import Iterator, Sequence
@@ -55,7 +58,7 @@ def what_leaves(facts: JobAtSite) -> Iterator[str]:
     """Yield a line for each kind of figure that a job gets from a site, roughly in the order of sending."""
     yield from _JOINING.lines(facts)
     yield from _SURVEY.lines(facts)
-    yield from policy_of(facts.job).sent(facts.job, facts.consents)
+    yield from policy_of(facts.job).sent(facts.job, facts.consents)  # the workload's own outputs
     yield from _OTHER_ALGORITHMS.lines(facts)
     yield from _TRAINING.lines(facts)
     yield from _ANY_TIME.lines(facts)
@@ -63,7 +66,7 @@ def what_leaves(facts: JobAtSite) -> Iterator[str]:
 
 def caveats(facts: JobAtSite) -> Iterator[str]:
     """Yield the sentences that follow the list of `what_leaves`."""
-    if facts.job.keeps_comparison:
+    if facts.job.keeps_comparison:  # training.localBaseline in a private job
         yield "The model that this site trains alone stays here, and so do its figures and the verdict."
     if facts.consents.small_groups:
         yield f"The policy allows groups of fewer than {facts.min_cell} rows, whose figures can show single patients."
@@ -324,14 +327,16 @@ def _metrics(facts: JobAtSite) -> Iterator[str]:
         return
     form = "as masked sums" if facts.privacy.secure_aggregation else "exact"
     yield f"in an evaluation: the number of held-out examples, and their metrics, {form}"
-    if facts.sends_statistics and facts.job.trainer is None and not facts.has_examples:
+    has_built_in_model = facts.job.trainer is None
+    if facts.sends_statistics and has_built_in_model and not facts.has_examples:
         condition = "" if facts.metrics is None else ", if report.metrics has all that follow from them"
         groups = f"predictions and outcomes in groups of {facts.min_cell} rows or more"
         yield f"the sums behind the metrics{condition}; of two classes, {groups}"
 
 
 def _baseline(facts: JobAtSite) -> Iterator[str]:
-    if facts.job.baseline is None or facts.job.keeps_comparison:
+    sends_comparison = facts.job.baseline is not None and not facts.job.keeps_comparison
+    if not sends_comparison:
         return
     yield "the same metrics of the model that this site trains alone, with intervals; that model stays here"
     if not facts.sends_statistics:
@@ -454,7 +459,8 @@ def _mask_seed(facts: JobAtSite) -> Iterator[str]:
 def _fingerprints(facts: JobAtSite) -> Iterator[str]:
     if not facts.privacy.differential:
         yield "a fingerprint of the data's files, and whether they have changed"
-    if facts.job.trainer or facts.job.site_algorithm.name not in STRATEGIES:
+    has_custom_algorithm = facts.job.site_algorithm.name not in STRATEGIES
+    if facts.job.trainer or has_custom_algorithm:
         yield "a fingerprint of the code of each trainer or algorithm that is not built in"
 
 

@@ -3,6 +3,9 @@
 A workload is a kind of job with a folder of its own. Its ``policy.py`` says why a site refuses such a job, which
 columns the job reads, and how to describe it to the site's people. The coordinator's forecast and a federation's hub
 load that file too, so it imports only the protocol, no NumPy, and reads no file.
+
+A site's *terms* are the facts of its policy. A job is *permitted* once it has passed all of the site's rules. The *key*
+of a column is its normalised name.
 """
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
@@ -72,7 +75,8 @@ class WorkloadPolicy:
 
     def size_objections(self, job: ClientConfig) -> Iterable[Objection]:
         """Yield why a site cannot create the job's model from its parameters."""
-        if job.trainer is not None or job.model.name not in MODELS:
+        is_built_in = job.trainer is None and job.model.name in MODELS
+        if not is_built_in:
             return
         settings = model_settings(job.model)
         if isinstance(settings, Objection):

@@ -1,7 +1,8 @@
 """The epsilon that Gaussian noise spends, by Rényi differential privacy (RDP) at integer orders.
 
-Neighbouring inputs differ in one unit's contribution being zero. At integer orders, the bounds also hold for the
-discrete Gaussian of `noise` (Canonne, Kamath and Steinke, "The Discrete Gaussian for Differential Privacy", 2020).
+A *unit* is what the noise protects: a record, or a client. Two inputs are neighbours if they differ only in that one
+unit's contribution is zero. At integer orders, the bounds also hold for the discrete Gaussian of `noise` (Canonne,
+Kamath and Steinke, "The Discrete Gaussian for Differential Privacy", 2020).
 
 RDP is a cost that adds up over steps, with one value for each *order*. Without sampling, a step with the noise
 multiplier s costs order / (2 s²). Ten steps with s = 5 so cost 0.2 * order. At order 8 that is 1.6, and the conversion
@@ -56,7 +57,9 @@ def epsilon_at(order: int, rdp_total_at_order: float, delta: float) -> float:
     if not rdp_total_at_order >= 0:
         raise ValueError(f"the total RDP is {rdp_total_at_order}, but must be at least 0")
     conversion = _conversion(order, delta)
-    return max(rdp_total_at_order + conversion, 0.0) if rdp_total_at_order else 0.0
+    if rdp_total_at_order == 0:  # no step has used the data
+        return 0.0
+    return max(rdp_total_at_order + conversion, 0.0)
 
 
 @lru_cache(maxsize=1024)
@@ -79,7 +82,7 @@ def noise_for(sampling_rate: float, steps: int, delta: float, epsilon: float) ->
     def keeps_budget(noise_multiplier: float) -> bool:
         return spent(sampling_rate, noise_multiplier, steps, delta) <= epsilon
 
-    position = bisect_left(_MULTIPLIERS, True, key=keeps_budget)
+    position = bisect_left(_MULTIPLIERS, True, key=keeps_budget)  # the first that keeps it, since False < True
     return _MULTIPLIERS[position] if position < len(_MULTIPLIERS) else math.inf
 
 
@@ -89,6 +92,7 @@ def trainings_within(sampling_rate: float, noise_multiplier: float, steps: int, 
     def exceeds_budget(trainings: int) -> bool:
         return spent(sampling_rate, noise_multiplier, trainings * steps, delta) > epsilon
 
+    # The position of the first count that exceeds the budget is the number of counts that keep it.
     return bisect_left(range(1, MAX_TRAININGS + 1), True, key=exceeds_budget)
 
 
@@ -114,9 +118,9 @@ def _rdp_at(order: int, rate: float, noise: float) -> float:
         raise ValueError(f"the sampling rate is {rate}, but must be from 0 to 1")
     if not 0 < noise < math.inf:
         raise ValueError(f"the noise multiplier is {noise}, but must be above 0 and finite")
-    unit = 0.5 / (noise * noise)
-    if rate in {0, 1}:
-        return rate * order * unit
+    cost_per_order = 0.5 / (noise * noise)
+    if rate in {0, 1}:  # nothing is sampled: a unit never takes part, or always
+        return rate * order * cost_per_order
 
     log_sampled = math.log(rate)
     log_left_out = math.log1p(-rate)
@@ -124,7 +128,7 @@ def _rdp_at(order: int, rate: float, noise: float) -> float:
     for k in range(2, order + 1):
         log_choices = _LOG_FACTORIALS[order] - _LOG_FACTORIALS[k] - _LOG_FACTORIALS[order - k]
         log_probability = log_choices + (k * log_sampled + (order - k) * log_left_out)
-        exponent = k * (k - 1) * unit
+        exponent = k * (k - 1) * cost_per_order
         # log(exp(x) - 1) = x + log(1 - exp(-x))
         log_terms.append(log_probability + exponent + math.log(-math.expm1(-exponent)))
     largest = max(log_terms)

@@ -25,7 +25,10 @@ VALID_UNTIL: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """The date that stands for no expiry (RFC 5280, section 4.1.2.5)."""
 _P256_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _P256_HEADER: Final = bytes.fromhex("3041 020100 3013 06072a8648ce3d0201 06082a8648ce3d030107 0427 3025 020101 0420")
-"""PKCS #8 without the optional public key (RFC 5915), which cryptography always adds: a Secret has no room for it."""
+"""The bytes before a private key in PKCS #8, without the optional public key (RFC 5915).
+
+cryptography always adds the public key, but the keys of all pods have to fit into one Kubernetes Secret.
+"""
 _Key: TypeAlias = ec.EllipticCurvePrivateKey | Ed25519PrivateKey
 _SIGNS_CERTIFICATES: Final = x509.KeyUsage(
     digital_signature=False,
@@ -86,11 +89,12 @@ class Authority:
         if self._is_ed25519:
             return Ed25519PrivateKey.from_private_bytes(tls_secret(self._job_key, holder))
         secret = int.from_bytes(tls_secret(self._job_key, f"p256/{holder}"))
-        return ec.derive_private_key(secret % (_P256_ORDER - 1) + 1, ec.SECP256R1())
+        private_value = secret % (_P256_ORDER - 1) + 1  # a valid key is from 1 to the order less 1
+        return ec.derive_private_key(private_value, ec.SECP256R1())
 
     def _signed(self, builder: x509.CertificateBuilder) -> x509.Certificate:
         if self._is_ed25519:
-            return builder.sign(self._key, None)
+            return builder.sign(self._key, None)  # no hash to choose: Ed25519 has its own
         try:
             return builder.sign(self._key, SHA256(), ecdsa_deterministic=True)
         except (TypeError, UnsupportedAlgorithm):
@@ -100,6 +104,7 @@ class Authority:
 
     def _builder(self, key: _Key, subject: x509.Name) -> x509.CertificateBuilder:
         public = key.public_key()
+        # The serial number must be positive, unique and reproducible, so it comes from the key.
         coordinate = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)[-32:]
         return x509.CertificateBuilder(
             issuer_name=self._name,

@@ -9,6 +9,9 @@ aggregator's table of permissions is in `fedjob_aggregator._http.access`.
 
 With one token per job, a client could act as another; derived credentials prevent that, and need no storage. A job that
 starts from another job's model gets a credential that opens only that model.
+
+A *member* is a client that registers from outside the cluster; its *boot id* names one run of it. A *host* is a pod
+with many clients. A *hub* is the server that connects the sites of a federation to their jobs.
 """
 
 import hmac
@@ -53,7 +56,7 @@ def credential(key: str, holder: str) -> str:
 
 def holder_of(key: str, shown: str) -> str | None:
     """Return the holder that a credential names, or ``None`` if it was not made with this key."""
-    holder = shown.rpartition(":")[0]
+    holder, _, _ = shown.rpartition(":")
     return holder if hmac.compare_digest(credential(key, holder).encode(), shown.encode()) else None
 
 
@@ -104,7 +107,8 @@ def member_holder(boot_id: str) -> str:
 
 def site_token(key: str, site: str) -> str:
     """Return the token with which a hub registers the member of a site, under the aggregators' key."""
-    return _mac(key, f"registration/{site}\n")  # no header can hold this text, so it is no holder's credential
+    # A holder's name arrives in a header, which cannot have a line break. So no credential has the same HMAC.
+    return _mac(key, f"registration/{site}\n")
 
 
 def member_boot_id(holder: str) -> str | None:

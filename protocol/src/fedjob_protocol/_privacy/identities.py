@@ -17,7 +17,7 @@ _PREFIX = "ed25519:"
 
 def derived(secret: bytes, label: str) -> bytes:
     """Return a key of 32 bytes for one use of a secret."""
-    return HKDF(hashes.SHA256(), 32, salt=None, info=f"fedjob/{label}".encode()).derive(secret)
+    return HKDF(hashes.SHA256(), length=32, salt=None, info=f"fedjob/{label}".encode()).derive(secret)
 
 
 class IdentityKey:

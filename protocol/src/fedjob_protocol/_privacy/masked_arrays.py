@@ -26,12 +26,12 @@ def apply_masks(arrays: Iterable[Sums], masks: Masks) -> None:
     streams += [(np.subtract, keystream(key)) for key in masks.subtracted]
     zeros = memoryview(bytes(SUM_BYTES * BLOCK_ELEMENTS))
     buffer = bytearray(len(zeros) + 16)  # update_into wants room for one more block of the cipher
-    mask = np.frombuffer(buffer, dtype=SUM_TYPE)
+    mask = np.frombuffer(buffer, dtype=SUM_TYPE)  # a view, which each update_into refills
     for array in arrays:
         for begin in range(0, array.size, BLOCK_ELEMENTS):
             block = array[begin : begin + BLOCK_ELEMENTS]
             for combine, stream in streams:
-                stream.update_into(zeros[: SUM_BYTES * block.size], buffer)
+                stream.update_into(zeros[: SUM_BYTES * block.size], buffer)  # encrypted zeros are the stream itself
                 combine(block, mask[: block.size], out=block)
 
 
@@ -43,7 +43,10 @@ def masked_array(data: bytes, masks: Masks) -> Sums:
 
 
 def unmask_array(total: Sums, check: Sums, seeds: Iterable[str]) -> None:
-    """Remove the self masks in place from a sum of masked arrays, and from its last element. Raises `MasksError`."""
+    """Remove the self masks in place from a sum of masked arrays. Raises `MasksError` if any mask is left.
+
+    ``check`` has the sum's last element, to which every party has added a zero, and ``total`` all others.
+    """
     apply_masks([total, check], removal(seeds))
     if check.any():
         raise MasksError

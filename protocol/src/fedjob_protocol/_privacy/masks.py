@@ -27,7 +27,7 @@ from fedjob_protocol._privacy.identities import derived
 from fedjob_protocol._privacy.secure_api import Ready, roster_digest
 
 WIDE_BYTES: Final = 32
-_MODULUS: Final = 1 << 8 * WIDE_BYTES
+_MODULUS: Final = 1 << (8 * WIDE_BYTES)
 
 
 class MasksError(FedJobError):
@@ -49,14 +49,14 @@ def party_masks(party: int, key: X25519PrivateKey, seed: bytes, roster: Sequence
     """Return the masks of a party. Raises `ValueError` if a peer's key would give a known secret."""
     digest = roster_digest(roster)
 
-    def shared(peer: Ready) -> bytes:
+    def pair_key(peer: Ready) -> bytes:
         secret = key.exchange(X25519PublicKey.from_public_bytes(bytes.fromhex(peer.key)))
         lower, higher = sorted((party, peer.party))
         return derived(secret, f"mask/{digest}/{lower}/{higher}")
 
     return Masks(
-        added=(seed, *(shared(peer) for peer in roster if peer.party > party)),
-        subtracted=tuple(shared(peer) for peer in roster if peer.party < party),
+        added=(seed, *(pair_key(peer) for peer in roster if peer.party > party)),
+        subtracted=tuple(pair_key(peer) for peer in roster if peer.party < party),
     )
 
 
@@ -66,7 +66,7 @@ def removal(seeds: Iterable[str]) -> Masks:
 
 
 def second_key(key: bytes) -> bytes:
-    """Return the key for the wide part of an input that also has an array, since a key makes one mask only."""
+    """Derive a second key, for an input with both an update and a wide vector. One key must never mask both."""
     return derived(key, "mask/wide")
 
 
@@ -104,8 +104,9 @@ def _wide_total(first: bytes, others: Iterable[tuple[int, bytes]]) -> bytes:
 
     A vector is one long integer. The top bit of each value is set aside, so that no carry reaches the next value.
     """
-    count = -(-len(first) // WIDE_BYTES)
-    tops = int.from_bytes((_MODULUS >> 1).to_bytes(WIDE_BYTES, "little") * count, "little")
+    count = -(-len(first) // WIDE_BYTES)  # rounded up
+    top_bit = (_MODULUS >> 1).to_bytes(WIDE_BYTES, "little")
+    tops = int.from_bytes(top_bit * count, "little")  # has the top bit of every value set
     total = int.from_bytes(first, "little")
     for sign, data in others:
         if len(data) != len(first):
@@ -113,7 +114,7 @@ def _wide_total(first: bytes, others: Iterable[tuple[int, bytes]]) -> bytes:
         other = int.from_bytes(data, "little")
         total_tops = total & tops
         other_tops = other & tops
-        other ^= other_tops
+        other ^= other_tops  # clears its top bits
         if sign > 0:
             total ^= total_tops  # a cleared top bit takes the carry
             total += other

@@ -42,14 +42,16 @@ class SecretRandom:
 
     def words(self, count: int) -> npt.NDArray[np.uint64]:
         """Return read-only integers with 64 random bits."""
-        if self._process != os.getpid():
-            self._start(None)
+        is_forked = self._process != os.getpid()
+        if is_forked:
+            self._start(key=None)
         with self._lock:
             return np.frombuffer(self._stream.update(bytes(8 * count)), dtype=np.uint64)
 
     def uniform(self, count: int) -> npt.NDArray[np.float64]:
         """Return multiples of 2^-53 that are at least 0 and below 1."""
-        return np.multiply((self.words(count) >> 11).view(np.int64), 2.0**-53, dtype=np.float64)
+        top_53_bits = self.words(count) >> 11  # as many as a float64 holds
+        return np.multiply(top_53_bits.view(np.int64), 2.0**-53, dtype=np.float64)
 
 
 def grid_sensitivity(clip_norm: float, scale_bits: int, elements: int) -> float:
@@ -87,14 +89,15 @@ def _draw(sigma: float, candidates: int, source: SecretRandom) -> npt.NDArray[np
     2^-(b + 1), and uniform within it. So it is accepted in proportion to 2^b exp(-x² / 2 sigma²). With sigma = 5,
     half of the candidates have the magnitudes 0 to 3, a quarter 4 to 7, and so on.
     """
-    bits = max(math.frexp(sigma)[1] - 1, 0)
+    _, sigma_exponent = math.frexp(sigma)
+    width_bits = max(sigma_exponent - 1, 0)  # the width is the largest power of two up to sigma, and at least 1
     # The width is above sigma / 2, so that proportion is largest at the start of one of the first four bands.
-    log_peak = max(band * _LOG_2 - ((band << bits) / sigma) ** 2 / 2 for band in range(4))
+    log_peak = max(band * _LOG_2 - ((band << width_bits) / sigma) ** 2 / 2 for band in range(4))
     coins, offsets = source.words(2 * candidates).reshape(2, candidates)
     bands = (np.bitwise_count(coins ^ (coins - 1)) - 1).astype(np.int64)  # the number of trailing zeros
     signed = offsets.view(np.int64)
-    within_band = signed & ((1 << bits) - 1)
-    magnitudes = (bands << bits) | within_band
+    within_band = signed & ((1 << width_bits) - 1)
+    magnitudes = (bands << width_bits) | within_band
     signs = (signed >> 63) | 1  # -1 or 1, from the top bit
     exponents = np.square(magnitudes / sigma) / 2 - bands * _LOG_2 + log_peak
     kept = _survivors(exponents, source)
@@ -104,7 +107,11 @@ def _draw(sigma: float, candidates: int, source: SecretRandom) -> npt.NDArray[np
 
 
 def _survivors(exponents: npt.NDArray[np.float64], source: SecretRandom) -> npt.NDArray[np.bool_]:
-    """Return True with probability exp(-exponent), in trials of at least 1/e: one would round the tails to 2^-53."""
+    """Return True with probability exp(-exponent), for each exponent.
+
+    A uniform number has only 53 bits, so one trial would distort tiny probabilities. Instead, a candidate with the
+    exponent 2.5 has to pass three trials, with exp(-1), exp(-1) and exp(-0.5).
+    """
     passed = source.uniform(exponents.size) < np.exp(-np.minimum(exponents, 1))
     undecided = np.flatnonzero(passed & (exponents > 1))
     if undecided.size:

@@ -8,6 +8,9 @@ A secure sum gives the total of several *parties*, pods or sites, and hides each
 4. Each party reveals the seed of its own mask, and these `Seeds` unmask the total.
 
 A party reveals under only one seal for each job, purpose and round. Otherwise two totals could differ by one input.
+
+``term`` and ``boot_id`` tie a request to the current operator, and to one run of the aggregator. `Ready.terms` is
+something else: the conditions under which a site takes part.
 """
 
 import hashlib

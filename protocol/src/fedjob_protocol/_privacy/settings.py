@@ -19,7 +19,7 @@ MAX_PARTIES: Final = 100
 """Each party computes one mask per peer."""
 
 Cell: TypeAlias = Annotated[str, Strict(), Field(min_length=1, max_length=253)]
-# A CRD has no other union of types that CEL can compare.
+# The schema of a word or a numeric code. It is the only union of types that a CRD's validation rules (CEL) can compare.
 _WORD_OR_CODE: Final = WithJsonSchema(
     {"type": ["integer", "string"], "x-kubernetes-int-or-string": True, "minLength": 1, "maxLength": 253}
 )

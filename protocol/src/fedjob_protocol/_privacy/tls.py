@@ -48,7 +48,7 @@ class PodTls:
         if not (authority or key_and_certificate or is_required):
             return None
         try:
-            trusting(authority)
+            trusting(authority)  # only to check that it is a certificate
         except TlsError as error:
             raise TlsError(f"{TLS_AUTHORITY_VARIABLE}: {error}; {_REMEDY}") from error
         return cls(authority, key_and_certificate)
@@ -99,7 +99,10 @@ def trusting(authority: str) -> ssl.SSLContext:
 
 
 def split_name(url: str) -> tuple[str, str | None]:
-    """Return a URL without the name of a pod, and the name that the certificate must have; ``None``: its host."""
+    """Return a URL without the name of a pod, and the name that the certificate must have.
+
+    That name is ``None`` if the URL names no pod. The certificate must then have the URL's host, as usual.
+    """
     named = _NAMED.fullmatch(url)
     if named is None:
         return url, None

@@ -13,6 +13,7 @@ from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._records.local_baseline import Baseline, ComparedMetric, Goal
 
 LOST: Final = "it lost its state during the job, so its own model has had less training"
+"""The reason why a site cannot be compared, if it has lost the model that it was training alone."""
 _MAIN: Final = ("auc", "accuracy", "concordance", "loss")
 """The metrics that decide, in the order of preference. Sensitivity and specificity only trade against each other."""
 
@@ -36,7 +37,10 @@ class Judged(NamedTuple):
 
 
 def verdict(baseline: Baseline | None, goal: Goal | None, *, generates_text: bool) -> Judged:
-    """Judge by a metric that is chosen without a look at the values. Only an interval without 0 names a winner."""
+    """Judge by the most preferred metric that has an interval. Only an interval without 0 names a winner.
+
+    The order of preference, led by the job's ``goal``, does not depend on the values, so it favours neither model.
+    """
     if baseline is None or not baseline.metrics:
         return Judged(Finding.MISSING)
     signs = _signs(baseline.metrics, goal, generates_text=generates_text)
@@ -48,7 +52,8 @@ def verdict(baseline: Baseline | None, goal: Goal | None, *, generates_text: boo
     metric, lead = next(iter(tested.items()))
     if lead == 0:
         return Judged(Finding.UNCLEAR, metric)
-    if -lead in tested.values():
+    is_contradicted = -lead in tested.values()
+    if is_contradicted:
         return Judged(Finding.MIXED, metric)
     return Judged(Finding.FEDERATED if lead > 0 else Finding.ALONE, metric)
 
@@ -66,7 +71,7 @@ def _signs(metrics: Mapping[str, ComparedMetric], goal: Goal | None, *, generate
 
 
 def _lead(metric: ComparedMetric, sign: int) -> int | None:
-    """Return 1 if the federated model is clearly better, -1 if the other is, and 0 if neither."""
+    """Return 1 if the federated model is clearly better, -1 if the other is, 0 if neither; ``None`` if untested."""
     if metric.difference_interval is None:
         return None
     low, high = metric.difference_interval
@@ -76,7 +81,13 @@ def _lead(metric: ComparedMetric, sign: int) -> int | None:
 
 
 def caveats(unit: str, *, has_examples: bool, trains: bool) -> Iterator[str]:
-    """Yield the limits of a verdict, the gravest first. ``has_examples`` is true for images and texts."""
+    """Yield the limits of a verdict, the gravest first.
+
+    Args:
+        unit: The word for the examples, such as ``rows``.
+        has_examples: True for images and texts.
+        trains: False for a regression that is fitted from sums, without epochs.
+    """
     yield (
         f"Each site is measured on its own held-out {unit}, which are like those that it trains on. If the sites "
         "differ, for example in their classes, that favours the model trained alone: it is never tested on what its "

@@ -108,8 +108,10 @@ class Baseline(Answer):
     """The reason why there are no metrics."""
 
     def of_client(self, index: int) -> Self:
-        """Return as much as a record holds of one client."""
-        return self if index < MAX_DETAILED_CLIENTS else self.model_copy(update={"confusion": None, "roc": None})
+        """Return the part that a round's record keeps for the client with this index."""
+        if index < MAX_DETAILED_CLIENTS:
+            return self
+        return self.model_copy(update={"confusion": None, "roc": None})
 
 
 def coarsened(counts: Sequence[Sequence[int | None]], least: int) -> tuple[tuple[int | None, ...], ...]:

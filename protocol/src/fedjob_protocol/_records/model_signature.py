@@ -7,6 +7,8 @@ So each client sends a signature, `Meaning`, with hashes of its classes and of i
 the signatures: `disagreement` words an error, and `doubt` a warning where the classes were only inferred. In their
 arguments, ``told`` has pairs of a client's index and its signature, and ``name`` words an index for the user. The
 `witnesses` are the distinct signatures that are kept for comparison with later clients.
+
+A *sketch* is a few sums over the frozen weights. Unlike a hash, it changes only a little if the weights are rounded.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
@@ -86,7 +88,10 @@ class Witness(Meaning):
 
 
 def hashed(text: str, digits: int) -> str:
-    """Return the beginning of a hash. It has no salt, with which each job would learn further bits."""
+    """Return the first hexadecimal digits of a hash.
+
+    It has no salt on purpose. With a new salt, each job would learn other bits, and in the end identify the text.
+    """
     return sha256(text.encode(errors="backslashreplace")).hexdigest()[:digits]
 
 
@@ -109,12 +114,18 @@ def numbering_of(classes: Mapping[str, int], *, hides_names: bool) -> Numbering:
 
 def clash(first: Iterable[tuple[int, Hashable]], second: Iterable[tuple[int, Hashable]]) -> int | None:
     """Return a number at which two lists of numbers and names contradict each other. Names may share a number."""
-    numbers = {name: number for number, name in first}
-    others = {name: number for number, name in second}
-    common_names = numbers.keys() & others.keys()
-    renumbered = {min(numbers[name], others[name]) for name in common_names if numbers[name] != others[name]}
-    common_numbers = set(numbers.values()) & set(others.values())
-    named_differently = common_numbers - {numbers[name] for name in common_names}
+    first_numbers = {name: number for number, name in first}
+    second_numbers = {name: number for number, name in second}
+    common_names = first_numbers.keys() & second_numbers.keys()
+    # One name with two numbers: cat = 0 and cat = 1.
+    renumbered = {
+        min(first_numbers[name], second_numbers[name])
+        for name in common_names
+        if first_numbers[name] != second_numbers[name]
+    }
+    # One number without a common name: cat = 0 and dog = 0.
+    common_numbers = set(first_numbers.values()) & set(second_numbers.values())
+    named_differently = common_numbers - {first_numbers[name] for name in common_names}
     return min(renumbered | named_differently, default=None)
 
 
@@ -169,7 +180,7 @@ def _plain(meaning: Meaning) -> Meaning:
 
 
 def _difference(first: Meaning, second: Meaning) -> tuple[str, str] | None:
-    """Return the parts of a message before and after the sites."""
+    """Word how two signatures contradict each other, as the texts before and after the sites' names; else ``None``."""
     is_certain = not (first.is_inferred or second.is_inferred)
     if is_certain and first.classes and second.classes:
         how = _other_classes(first.classes, second.classes)
@@ -191,6 +202,7 @@ def _other_classes(first: Numbering, second: Numbering) -> str | None:
     if first.tags is not None and second.tags is not None:
         number = clash(first.tags, second.tags)
         return None if number is None else f"{counts}, and disagree about the number {number}"
+    # The shorter list has to be the beginning of the longer one. checks[n] covers a list without its last n classes.
     shorter, longer = sorted((first, second), key=lambda numbering: numbering.count)
     lacking = longer.count - shorter.count
     if lacking >= len(longer.checks):

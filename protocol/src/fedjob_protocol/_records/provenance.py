@@ -15,7 +15,10 @@ MAX_LISTED: Final = 11
 """Clients that a record lists for each `Discrepancy`."""
 
 Fingerprint: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{8}:[0-9a-f]{32}$")]
-"""``SCOPE:VALUE``. Only values of one scope are comparable; it stands for the key, or for the name of the class."""
+"""``SCOPE:VALUE``. Only values of one scope are comparable.
+
+For data, the scope stands for the secret key of the hash. For code, it stands for the name of the class.
+"""
 
 
 def scope_of(fingerprint: str) -> str:

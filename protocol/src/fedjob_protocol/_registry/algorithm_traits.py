@@ -12,8 +12,11 @@ from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol.algorithms._traits import AVERAGING, Traits
 
 IN_SCHEMA: Final = {name: kind for name, kind in STRATEGIES.items() if name not in WORKLOAD_OF_ALGORITHM}
-"""The parameters that the CRD checks. It has one type for each name, which also binds the user's strategies, and those
-may use words such as ``model``, ``subset`` and ``depth`` for something else."""
+"""The classes of the parameters that the CRD checks, by algorithm.
+
+The CRD has one type for each parameter's name, which also binds a user's strategy. So it leaves out the algorithms of
+workloads, such as studies: a user may mean something else by their ``model``, ``subset`` or ``depth``.
+"""
 
 
 def traits_of(name: str, declared: Traits | None) -> Traits:
@@ -40,4 +43,6 @@ def parameters_for_sites(name: str, parameters: Mapping[str, Any]) -> Mapping[st
 def study_of(name: str, parameters: Mapping[str, Any]) -> StudyParameters | None:
     """Return the settings of an algorithm that selects rows and columns by a formula; raise `ValidationError`."""
     kind = STRATEGIES.get(name)
-    return kind.model_validate(parameters) if kind and issubclass(kind, StudyParameters) else None
+    if kind is None or not issubclass(kind, StudyParameters):
+        return None
+    return kind.model_validate(parameters)

@@ -12,13 +12,15 @@ from fedjob_protocol.algorithms._traits import Traits
 ALGORITHM_VARIABLE: Final = "FEDJOB_ALGORITHM"
 """Environment variable with the only ``module:Class`` that an aggregator imports."""
 PATH_VARIABLE: Final = "FEDJOB_ALGORITHM_PATH"
+"""Environment variable with the folders from which that module is imported."""
 NOT_INSTALLED: Final = 3
-"""Exit code of the probe if a module is missing."""
+"""Exit code of the process that reads a class's traits, if a module is missing."""
 
 
 def module_of(name: str) -> str | None:
     """Return the module of ``module:Class``; ``None`` for a built-in name or an entry point."""
-    return name.partition(":")[0] if ":" in name else None
+    module, colon, _ = name.partition(":")
+    return module if colon else None
 
 
 def traits_line(traits: Traits) -> str:

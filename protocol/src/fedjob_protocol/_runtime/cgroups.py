@@ -9,12 +9,17 @@ from pathlib import Path, PurePosixPath
 
 def usable_cores(root: Path = Path("/")) -> int:
     """Return the cores that this process may use, by the cgroups below ``root``."""
-    affinity = getattr(os, "sched_getaffinity", None)
-    cores = len(affinity(0)) if affinity else os.cpu_count() or 1
+    affinity = getattr(os, "sched_getaffinity", None)  # macOS and Windows have none
+    cores = os.cpu_count() or 1
+    if affinity:
+        cores = len(affinity(0))
     for folder in _cgroups(root):
+        # Version 2 has quota and period in one file, and version 1 in two. Without a limit, only the period is read.
         for names in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
-            if len(quota := _limits(folder, names)) == 2:
-                cores = min(cores, math.ceil(quota[0] / quota[1]))
+            numbers = _limits(folder, names)
+            if len(numbers) == 2:
+                quota, period = numbers
+                cores = min(cores, math.ceil(quota / period))
     return cores
 
 

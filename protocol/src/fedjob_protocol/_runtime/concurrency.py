@@ -29,10 +29,12 @@ async def wait_while(condition: Callable[[], bool], changed: asyncio.Event, seco
 
 async def cancel_all(tasks: Collection[asyncio.Task[Any]], seconds: float | None = None) -> list[str]:
     """Cancel tasks together and wait for their end; return the names of those that still run when the time is over."""
+    if not tasks:
+        return []
     for task in tasks:
         task.cancel()
-    left = (await asyncio.wait(tasks, timeout=seconds))[1] if tasks else set()
-    return sorted(task.get_name() for task in left)
+    _, still_running = await asyncio.wait(tasks, timeout=seconds)
+    return sorted(task.get_name() for task in still_running)
 
 
 @asynccontextmanager

@@ -66,7 +66,7 @@ class Forked:
 
     stdout: asyncio.StreamReader
     lifeline: int
-    """The other end of its standard input."""
+    """The writing end of its standard input. The program exits when this is closed."""
     pid: int = 0
     returncode: int | None = None
     """Exit code, or negative signal number."""
@@ -93,7 +93,7 @@ class Forked:
                 os.kill(self.pid, number)
 
     def settle(self, code: int) -> None:
-        """Record the exit code."""
+        """Record that the program has ended with this code, and wake those who wait for it."""
         if self.returncode is None:
             self.returncode = code
             os.close(self.lifeline)
@@ -115,10 +115,13 @@ class ForkServer:
         self._control: socket.socket | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._pending: deque[Forked] = deque()
+        """The requested programs whose start is not confirmed yet. The answers come in this order."""
         self._programs: dict[int, Forked] = {}
+        """The running programs, by process id."""
         self._outputs: set[int] = set()
-        self._later: Sequence[str] = ()
-        self._starts_left = 0
+        """The open descriptors from which their standard output is read."""
+        self._deferred_modules: Sequence[str] = ()
+        self._starts_until_load = 0
 
     def prepare(self) -> None:
         """Start the forking process, so that it imports its modules meanwhile; only on systems that use it."""
@@ -144,8 +147,8 @@ class ForkServer:
 
     def load_later(self, modules: Sequence[str], *, after_starts: int) -> None:
         """Call `load` once this many further programs are requested, so that those do not wait for the modules."""
-        self._later = modules
-        self._starts_left = after_starts
+        self._deferred_modules = modules
+        self._starts_until_load = after_starts
 
     async def start(self, invocation: Invocation, errors: IO[bytes], listening: socket.socket | None = None) -> Forked:
         """Start a program whose standard input stays open as long as this process lives.
@@ -167,8 +170,10 @@ class ForkServer:
                 file.write(json.dumps(asdict(invocation)).encode())
                 file.flush()
                 file.seek(0)
-                passed = [] if listening is None else [listening.fileno()]
-                socket.send_fds(control, [b"start"], [its_input, its_output, errors.fileno(), file.fileno(), *passed])
+                descriptors = [its_input, its_output, errors.fileno(), file.fileno()]
+                if listening is not None:
+                    descriptors.append(listening.fileno())
+                socket.send_fds(control, [b"start"], descriptors)
         except OSError:
             os.close(lifeline)
             raise
@@ -176,9 +181,9 @@ class ForkServer:
             os.close(its_input)
             os.close(its_output)
         self._pending.append(program)
-        self._starts_left -= 1
-        if self._starts_left == 0:
-            self.load(self._later)
+        self._starts_until_load -= 1
+        if self._starts_until_load == 0:
+            self.load(self._deferred_modules)
         await asyncio.shield(program.started)
         return program
 
@@ -196,16 +201,19 @@ class ForkServer:
         if self._control is None or self._process is None:
             return
         has_loop = self._loop is not None and not self._loop.is_closed()
-        while self._outputs and not has_loop:
-            os.close(self._outputs.pop())
+        if not has_loop:  # with a loop, `_read` closes each output at its end
+            while self._outputs:
+                os.close(self._outputs.pop())
         if self._loop is not None:
             self._loop.remove_reader(self._control)
         self._control.close()
-        self._control = self._loop = None
+        self._control = None
+        self._loop = None
         self._process.kill()
         self._process.wait()
-        for program in self._pending if has_loop else ():
-            program.started.set_exception(OSError("the process that starts programs has ended"))
+        if has_loop:
+            for program in self._pending:
+                program.started.set_exception(OSError("the process that starts programs has ended"))
         for program in (*self._pending, *self._programs.values()):
             program.settle(-signal.SIGKILL)  # the real exit code is lost
         self._pending.clear()
@@ -226,19 +234,23 @@ class ForkServer:
             words = control.recv(MAX_MESSAGE_BYTES).split()
         except ConnectionResetError:
             words = []
-        if not words:
+        if not words:  # the forking process has ended
             self.close()
-        elif words[0] == b"started":
+            return
+        event, *numbers = words
+        if event == b"started":
             program = self._pending.popleft()
-            program.pid = int(words[1])
+            program.pid = int(numbers[0])
             self._programs[program.pid] = program
             program.started.set_result(None)
-        elif words[0] == b"failed":
+        elif event == b"failed":
+            errno = int(numbers[0])
             program = self._pending.popleft()
-            program.started.set_exception(OSError(int(words[1]), os.strerror(int(words[1]))))
+            program.started.set_exception(OSError(errno, os.strerror(errno)))
             program.settle(-signal.SIGKILL)
-        else:
-            self._programs.pop(int(words[1])).settle(int(words[2]))
+        else:  # ended
+            pid, exit_code = map(int, numbers)
+            self._programs.pop(pid).settle(exit_code)
 
 
 def main() -> None:
@@ -257,11 +269,12 @@ def main() -> None:
             os.read(woken, 4096)
             _reap(control)
         if control.fileno() in ready:
-            message, descriptors, _, _ = socket.recv_fds(control, MAX_MESSAGE_BYTES, 5)
-            if not message:
+            message, descriptors, _, _ = socket.recv_fds(control, MAX_MESSAGE_BYTES, maxfds=5)
+            if not message:  # the parent has closed the socket
                 return
-            if not descriptors:
-                _import(message.decode().split()[1:])
+            if not descriptors:  # "import MODULE …"; only "start" carries descriptors
+                _, *modules = message.decode().split()
+                _import(modules)
                 continue
             answer = _fork(descriptors, control, woken, waking)
             for descriptor in descriptors:
@@ -280,7 +293,7 @@ def _import(modules: Sequence[str]) -> None:
 
 
 def _wakeup_pipe() -> tuple[int, int]:
-    """Return both ends of a pipe that can be read once a child has ended."""
+    """Return the reading and the writing end of a pipe that gets a byte whenever a child ends."""
     woken, waking = os.pipe()
     for descriptor in (woken, waking):
         os.set_blocking(descriptor, False)
@@ -303,9 +316,13 @@ def _fork(descriptors: Sequence[int], control: socket.socket, *pipe: int) -> byt
 
 
 def _reap(control: socket.socket) -> None:
-    with suppress(ChildProcessError):
-        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-            control.send(b"ended %d %d" % (ended[0], os.waitstatus_to_exitcode(ended[1])))
+    """Tell the parent the exit code of each program that has ended."""
+    with suppress(ChildProcessError):  # no child is left
+        while True:
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            if pid == 0:  # all others still run
+                return
+            control.send(b"ended %d %d" % (pid, os.waitstatus_to_exitcode(status)))
 
 
 def _run(descriptors: Sequence[int]) -> NoReturn:
@@ -316,17 +333,19 @@ def _run(descriptors: Sequence[int]) -> NoReturn:
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         os.setsid()
-        for number, descriptor in enumerate(descriptors[:3]):
+        standard_streams = descriptors[:3]
+        for number, descriptor in enumerate(standard_streams):
             os.dup2(descriptor, number)
-        with os.fdopen(descriptors[3], "rb") as file:
+        invocation_file, *listening = descriptors[3:]
+        with os.fdopen(invocation_file, "rb") as file:
             invocation: dict[str, Any] = json.load(file)
-        for descriptor in descriptors[:3]:
+        for descriptor in standard_streams:
             os.close(descriptor)
         with suppress(OSError):
             Path("/proc/self/comm").write_text(invocation["name"], encoding="utf-8")
         os.environ.clear()
         os.environ.update(invocation["environment"])
-        if listening := descriptors[4:]:
+        if listening:
             from fedjob_protocol._runtime.process import LISTENING_VARIABLE  # noqa: PLC0415 - slow
 
             os.environ[LISTENING_VARIABLE] = str(listening[0])
@@ -337,7 +356,10 @@ def _run(descriptors: Sequence[int]) -> NoReturn:
         runpy.run_module(invocation["module"], run_name="__main__", alter_sys=True)
         code = 0
     except SystemExit as end:
-        code = end.code if isinstance(end.code, int) else int(end.code is not None)
+        if isinstance(end.code, int):
+            code = end.code
+        elif end.code is None:  # with a message instead, the code stays 1
+            code = 0
     except BaseException:  # noqa: BLE001 - as the interpreter does at the end of a program
         sys.excepthook(*sys.exc_info())
     finally:

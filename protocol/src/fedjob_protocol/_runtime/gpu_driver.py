@@ -27,6 +27,7 @@ def visible_gpus(load: Callable[[str], Any] = ctypes.CDLL) -> list[tuple[str, in
         driver = load(LIBRARY)
         count = ctypes.c_int(0)
         gpus = []
+        # Each call returns an error code, which is 0 for success.
         if driver.cuInit(0) or driver.cuDeviceGetCount(ctypes.byref(count)):
             return []
         for ordinal in range(count.value):

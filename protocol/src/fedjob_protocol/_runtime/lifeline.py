@@ -36,7 +36,8 @@ def hold_lifeline(environment: Mapping[str, str]) -> None:
     """
     if environment.get(LIFELINE_VARIABLE) == LIFELINE_ON_STDIN:
         # On Windows, loading NumPy's libraries hangs while another thread reads standard input.
-        lifeline = 0 if hasattr(os, "fork") else take_stdin()
+        is_unix = hasattr(os, "fork")
+        lifeline = 0 if is_unix else take_stdin()  # descriptor 0 is standard input
         threading.Thread(target=_watch, args=(lifeline,), name="lifeline", daemon=True).start()
 
 
@@ -59,7 +60,8 @@ def _watch(lifeline: int) -> NoReturn:
 
 
 def _watch_parent(parent: int) -> NoReturn:
-    if sys.platform == "win32":  # an orphan keeps the id of its parent
+    """Exit once the process with this id has ended."""
+    if sys.platform == "win32":  # there, an orphan's getppid does not change
         import _winapi  # noqa: PLC0415 - only available on Windows
 
         with suppress(OSError):  # it is gone already

@@ -1,7 +1,7 @@
 """Pass a JSON document of any length to a program in its environment.
 
 Linux starts no program with a variable above 128 KiB. A longer text is compressed, and divided among numbered
-variables. The variable itself then has an object that no older program accepts.
+variables. The variable itself then has a *head*: an object with the number of parts, which no older program accepts.
 """
 
 import base64
@@ -15,7 +15,7 @@ MAX_BYTES: Final = 32_766 if sys.platform == "win32" else (128 << 10) - 1
 """Longest ``NAME=value``."""
 PART_BYTES: Final = 30_000
 _KEY: Final = "tooLongForThisImageSoRebuildItOnANewerFedjob"
-"""An older program shows it as an unknown field."""
+"""The only key of the head. An older program quotes it as an unknown field, and so tells its user the remedy."""
 _HEAD: Final = re.compile(rf'\{{"{_KEY}":(\d{{1,6}})\}}')
 
 
@@ -25,7 +25,10 @@ def as_variables(name: str, text: str) -> dict[str, str]:
         return {name: text}
     packed = base64.b64encode(zlib.compress(text.encode())).decode()
     parts = [packed[start : start + PART_BYTES] for start in range(0, len(packed), PART_BYTES)]
-    return {name: f'{{"{_KEY}":{len(parts)}}}', **{f"{name}_PART_{number}": part for number, part in enumerate(parts)}}
+    variables = {name: f'{{"{_KEY}":{len(parts)}}}'}
+    for number, part in enumerate(parts):
+        variables[f"{name}_PART_{number}"] = part
+    return variables
 
 
 def long_variable(environment: Mapping[str, str], name: str) -> str:
@@ -35,11 +38,13 @@ def long_variable(environment: Mapping[str, str], name: str) -> str:
         ValueError: A part is missing or damaged.
     """
     text = environment.get(name, "")
-    if (head := _HEAD.fullmatch(text)) is None:
+    head = _HEAD.fullmatch(text)
+    if head is None:
         return text
+    num_parts = head[1]
     try:
-        packed = "".join(environment[f"{name}_PART_{number}"] for number in range(int(head[1])))
+        packed = "".join(environment[f"{name}_PART_{number}"] for number in range(int(num_parts)))
         return zlib.decompress(base64.b64decode(packed)).decode()
     except (KeyError, ValueError, zlib.error) as error:
-        problem = f"its {head[1]} parts are incomplete or damaged ({error})"
+        problem = f"its {num_parts} parts are incomplete or damaged ({error})"
         raise ValueError(f"{problem}; pass on all variables {name}_PART_* unchanged") from None

@@ -28,14 +28,16 @@ def between(least: int, most: int | None = None) -> Parameter:
 
 
 def _whole_number(_type: type, tokens: Sequence[Token]) -> int:
+    text = tokens[-1].value  # of a repeated option, the last value counts
     try:
-        return int(tokens[-1].value)  # cyclopts would round 1.5
+        return int(text)  # cyclopts would round 1.5
     except ValueError:
-        raise ValueError(f"{tokens[-1].value!r} is not a whole number.") from None
+        raise ValueError(f"{text!r} is not a whole number.") from None
 
 
 def _split(_type: type, tokens: Sequence[Token]) -> tuple[str, ...]:
-    return tuple(name for part in tokens[-1].value.split(",") if (name := part.strip()))
+    names = [part.strip() for part in tokens[-1].value.split(",")]
+    return tuple(name for name in names if name)
 
 
 Port = Annotated[int, between(0, 65535)]
@@ -43,7 +45,7 @@ CommaSeparated = Annotated[tuple[str, ...], Parameter(converter=_split, show_def
 LogLevel = StrEnum("LogLevel", ["DEBUG", "INFO", "WARNING", "ERROR"])
 
 
-@Parameter(name="*")
+@Parameter(name="*")  # its fields are options without a prefix
 @dataclass(frozen=True, kw_only=True)
 class CommandSettings:
     """Settings of every program. The docstring of a field is its help text."""
@@ -76,10 +78,16 @@ class _Environment(config.Env):
             command_values = [token.value for token in argument.tokens if token.source == "cli"]
             if "" in command_values and not argument.is_flag():  # as from --server-ca "$UNSET"
                 raise CycloptsError(msg=f"{argument.name} needs a value.")
-            if argument.parameter.allow_config and not argument.children and not command_values:
-                variable = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
-                names = [name for name in (variable, *(argument.parameter.env_var or ())) if os.environ.get(name)]
-                argument.tokens = [Token(keyword=name, value=os.environ[name], source="env") for name in names[:1]]
+            has_variable = argument.parameter.allow_config and not argument.children  # a whole dataclass has none
+            if command_values or not has_variable:
+                continue
+            variable = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
+            other_variables = argument.parameter.env_var or ()
+            argument.tokens = []
+            for name in (variable, *other_variables):
+                if value := os.environ.get(name):
+                    argument.tokens = [Token(keyword=name, value=value, source="env")]
+                    break
 
 
 def program(name: str, *, prefix: str = "FEDJOB_", epilogue: str | None = None) -> App:

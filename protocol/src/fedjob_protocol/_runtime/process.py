@@ -50,9 +50,9 @@ BACKLOG: Final = 1024
 _log = logging.getLogger(__name__)
 
 program_fields: Final[dict[str, object]] = {}
-"""Fields of each line of this program, such as the current round."""
+"""Fields of each JSON log line of this program, such as the current round."""
 task_fields: ContextVar[Mapping[str, object]] = ContextVar("task_fields", default=MappingProxyType({}))
-"""Fields of each line of this asyncio task, such as the job that it runs."""
+"""Fields of each JSON log line of this asyncio task, such as the job that it runs."""
 
 
 def utc_now() -> datetime:
@@ -120,13 +120,13 @@ def listen(host: str, port: int, *, option: str = "--port") -> socket.socket:
     Raises:
         CannotListenError: The message names the address and ``option``, the flag of the port.
     """
-    if host == ALL_IPV4 and ":" in os.environ.get(POD_IPS_VARIABLE, ""):
+    pod_has_ipv6 = ":" in os.environ.get(POD_IPS_VARIABLE, "")
+    if host == ALL_IPV4 and pod_has_ipv6:
         host = "::"
     problem = f"cannot listen on {host_and_port(host, port)}"
     try:
-        family, kind, protocol, _, address = socket.getaddrinfo(
-            host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )[0]
+        resolved = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        family, kind, protocol, _, address = resolved[0]
         opened = socket.socket(family, kind, protocol)
     except OSError as error:
         raise CannotListenError(f"{problem}: {error.strerror}") from error
@@ -152,7 +152,10 @@ def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:
         resolved = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError:
         return  # `listen` reports it
-    addresses = [ipaddress.ip_address(str(item[4][0]).partition("%")[0]) for item in resolved]
+    addresses = []
+    for _family, _kind, _protocol, _name, socket_address in resolved:
+        ip, _, _zone = str(socket_address[0]).partition("%")  # as in fe80::1%eth0
+        addresses.append(ipaddress.ip_address(ip))
     if not is_insecure and not all(address.is_loopback for address in addresses):
         raise CannotListenError(
             f"{host} is reachable from other machines, and {problem}; --insecure ({INSECURE_VARIABLE}=1) allows this"
@@ -161,7 +164,8 @@ def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:
 
 def loopback_for(host: str) -> str:
     """Return the loopback address of a host's family. With IPv6 turned off, ``::`` can be bound, but not ``::1``."""
-    if ":" in host:
+    is_ipv6 = ":" in host
+    if is_ipv6:
         with suppress(OSError), socket.socket(socket.AF_INET6) as trial:
             trial.bind(("::1", 0))
             return "::1"
@@ -172,7 +176,9 @@ def base_url(listening: socket.socket, *, has_tls: bool = False) -> str:
     """Return the URL of a listening socket for programs on this machine, without a slash at the end."""
     host, port = listening.getsockname()[:2]
     scheme = "https://" if has_tls else "http://"
-    return scheme + host_and_port(loopback_for(host) if host in {ALL_IPV4, "::"} else host, port)
+    if host in {ALL_IPV4, "::"}:  # it listens on all addresses
+        host = loopback_for(host)
+    return scheme + host_and_port(host, port)
 
 
 class Announcement(Answer):

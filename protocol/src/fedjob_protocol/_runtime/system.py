@@ -22,7 +22,7 @@ DETACHED: Final[Mapping[str, Any]] = (
     {"start_new_session": True} if IS_UNIX else {"creationflags": getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0)}
 )
 """Arguments of `subprocess.Popen` for a child that Ctrl-C at the terminal does not reach."""
-STOP_SIGNALS: Final = tuple(each for each in signal.Signals if each.name in {"SIGINT", "SIGTERM", "SIGBREAK"})
+STOP_SIGNALS: Final = tuple(number for number in signal.Signals if number.name in {"SIGINT", "SIGTERM", "SIGBREAK"})
 UTF8_STREAMS: Final[Mapping[str, str]] = {"PYTHONIOENCODING": "utf-8:surrogateescape"}
 """Environment of a child whose output is read as UTF-8; on Windows it would use the local code page."""
 BUSY_ATTEMPTS: Final = 250
@@ -37,7 +37,9 @@ def retry_while_busy(operation: Callable[[], T]) -> T:
 
     Windows refuses to replace a file while a reader or a virus scanner has it open, and to open it during that.
     """
-    for _ in range(0 if IS_UNIX else BUSY_ATTEMPTS):
+    if IS_UNIX:
+        return operation()
+    for _ in range(BUSY_ATTEMPTS):
         with suppress(PermissionError):
             return operation()
         time.sleep(BUSY_PAUSE_SECONDS)
@@ -50,8 +52,9 @@ def allow_open_files() -> None:
         import resource  # noqa: PLC0415 - not available on Windows
 
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        wanted = min(OPEN_FILES, hard)
         with suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(OPEN_FILES, hard)), hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))
 
 
 def escape_unencodable_output() -> None:

@@ -26,25 +26,27 @@ def user_variables(environment: Mapping[str, str]) -> dict[str, str]:
     added: dict[str, str] = {}
     try:
         home = pwd.getpwuid(os.getuid()).pw_dir
-    except KeyError:
+    except KeyError:  # the user id has no account
         home = "/"  # as container runtimes set it; without HOME, ~ would be a folder of that name
         if not environment.get("HOME"):
             added["HOME"] = home
         if not any(environment.get(name) for name in _NAME_VARIABLES):
             added["USER"] = str(os.getuid())
+    home = environment.get("HOME") or home
     with suppress(OSError):  # nothing is writable; a program that needs a cache reports that
-        for name, usual in _CACHES.items():
-            if not environment.get(name) and not _exists_or_can_be_created(
-                Path(environment.get("HOME") or home, usual)
-            ):
-                added[name] = str(_temporary_folder("home") / usual)
+        for name, subfolder in _CACHES.items():
+            if not environment.get(name) and not _exists_or_can_be_created(Path(home, subfolder)):
+                added[name] = str(_temporary_folder("home") / subfolder)
     return added
 
 
 def _exists_or_can_be_created(folder: Path) -> bool:
-    """An existing folder counts even if it is read-only, because it may have been filled beforehand."""
-    nearest = next(path for path in (folder, *folder.absolute().parents) if os.path.exists(path))  # noqa: PTH110 - never raises
-    return nearest == folder or (nearest.is_dir() and os.access(nearest, os.W_OK))
+    """Return whether a cache is usable. An existing one may be read-only, since it may have been filled beforehand."""
+    upwards = (folder, *folder.absolute().parents)
+    nearest_existing = next(path for path in upwards if os.path.exists(path))  # noqa: PTH110 - never raises
+    if nearest_existing == folder:
+        return True
+    return nearest_existing.is_dir() and os.access(nearest_existing, os.W_OK)
 
 
 def keep_files_private(folder: Path | None) -> None:
@@ -52,17 +54,21 @@ def keep_files_private(folder: Path | None) -> None:
 
     In any other folder, its owner has decided who may read.
     """
-    shared = stat.S_ISVTX | stat.S_IWOTH
+    open_to_all = stat.S_ISVTX | stat.S_IWOTH  # sticky, and writable by everyone
     with suppress(OSError):  # it does not exist yet
-        if folder and folder.stat().st_mode & shared == shared:
+        if folder and (folder.stat().st_mode & open_to_all) == open_to_all:
             os.umask(0o077)
 
 
 def compiled_code_folder(environment: Mapping[str, str]) -> Path:
     """Return a folder for compiled kernels that only this user can write, since Numba executes its content."""
-    base = environment.get("XDG_CACHE_HOME") or (environment.get("HOME") and f"{environment['HOME']}/.cache")
-    if base and _make_private(folder := Path(base, "fedjob", "numba")):
-        return folder
+    cache = environment.get("XDG_CACHE_HOME")
+    if not cache and environment.get("HOME"):
+        cache = f"{environment['HOME']}/.cache"
+    if cache:
+        folder = Path(cache, "fedjob", "numba")
+        if _make_private(folder):
+            return folder
     return _temporary_folder("numba")
 
 
@@ -83,6 +89,7 @@ def _make_private(folder: Path) -> bool:
         return False
     if sys.platform == "win32" or not IS_UNIX:
         return True
-    status = folder.lstat()
-    others = stat.S_IWGRP | stat.S_IWOTH
-    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid() and not status.st_mode & others
+    status = folder.lstat()  # a symbolic link does not count as a folder
+    is_own_folder = stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid()
+    others_can_write = bool(status.st_mode & (stat.S_IWGRP | stat.S_IWOTH))
+    return is_own_folder and not others_can_write

@@ -3,6 +3,9 @@
 Before round 1, the survey compares the sites' plain columns in the analysed rows. It would not notice that one site
 has ``age`` in months if only the subset ``age >= 18`` reads it, nor a wrong date in ``I(end - start)``. So each site
 also describes these inputs. Operator and sites derive the list alike from the study's parameters.
+
+A *study* is a job with a model formula, and its *subset* the condition that selects the rows. An expression is
+*computed* unless it has the unchanged values of one column, its *source column*, as ``age`` and ``factor(arm)`` have.
 """
 
 from collections.abc import Iterator
@@ -51,25 +54,29 @@ def study_inputs(selection: Selection) -> dict[StudyInput, Node]:
         if subset and kind is InputKind.SUBSET_COLUMN:
             named_values = tuple(dict.fromkeys(_named_values(subset, node)))
         name = node.name if node.kind == "Column" else node.text
-        study_input = StudyInput(kind=kind, name=name, is_time=node.columns <= follow_up, named_values=named_values)
+        is_time = node.columns <= follow_up  # it reads no other column
+        study_input = StudyInput(kind=kind, name=name, is_time=is_time, named_values=named_values)
         inputs[study_input] = node
     return inputs
 
 
 def _expressions(selection: Selection) -> Iterator[tuple[InputKind, Node]]:
     """Yield the inputs of the subset, then the event, then those of each computed variable of the formula."""
-    # The subset's own arithmetic is left out: by shifting a column, jobs could undo the rounding of its figures.
+    # Of a subset such as age + 0.3 >= 18, only the column is described. Otherwise a series of jobs could shift it in
+    # small steps, and learn the exact quartiles from where their rounding flips.
     if subset := selection.parameters.subset:
         yield from ((InputKind.SUBSET_COLUMN, column) for column in _columns(subset))
         yield from ((InputKind.SUBSET_DURATION, duration) for duration in _durations(subset))
     event = selection.formula.outcome
-    if selection.formula.time and len(event.columns) == 1 and not functions.source_column(event):
+    is_survival = selection.formula.time is not None
+    if is_survival and len(event.columns) == 1 and not functions.source_column(event):
         yield InputKind.EVENT, event
     for variable in selection.formula.variables:
         if functions.source_column(variable):
-            continue
-        yield from ((InputKind.DATE, column) for column in _columns(variable))
-        if functions.levels(variable, lambda _: None) is None:
+            continue  # the survey compares it
+        yield from ((InputKind.DATE, column) for column in _columns(variable))  # any of them may have dates
+        is_numeric = functions.levels(variable, of_column=lambda _: None) is None
+        if is_numeric:
             yield InputKind.TERM, variable
         else:
             yield from ((InputKind.DURATION, duration) for duration in _durations(variable))
@@ -95,7 +102,7 @@ def _named_values(subset: Node, column: Node) -> Iterator[str]:
     for node in subset.walk():
         if not node.is_call("==", "!=", "%in%"):
             continue
-        for tested, stated in (node.arguments, node.arguments[::-1]):
+        for tested, stated in (node.arguments, node.arguments[::-1]):  # arm == "a", or "a" == arm
             if functions.source_column(tested) not in column.columns:
                 continue
             if node.is_call("%in%") or stated.kind in ("Text", "Number"):

@@ -1,9 +1,11 @@
 """The *outline*: the message in which a site describes the inputs of a study, so that sites can be compared.
 
-The *inputs* are the columns of the study's subset, its dates, and its computed terms. A site sends its outline before
-round 1, and the operator warns of different units or codes. The survey of tables has exact sums over the rows of the
-subset. Sums or counts of values over all rows would differ from these by the excluded rows, which may be few. So an
-outline has neither, but only flags and rounded quartiles.
+A *study* is a job with a model formula, and its *subset* the condition that selects the rows. The *inputs* are the
+columns of the subset, the dates, and the computed terms. A site sends its outline before round 1, and the operator
+warns of different units or codes.
+
+The survey of tables has exact sums over the rows of the subset. Subtracting them from exact sums or counts over all
+rows would reveal the excluded rows, which may be few. So an outline has only flags and rounded quartiles.
 """
 
 from hashlib import sha256
@@ -65,5 +67,8 @@ class SiteOutline(Answer):
 
 
 def value_hash(key: str) -> int:
-    """Return one byte that stands for a value. No manifest lists the values of a subset's columns."""
+    """Return one byte that stands for a value, given its normalised spelling.
+
+    No manifest lists the values of a subset's columns, so sites have no common numbering for them but this one.
+    """
     return sha256(key.encode()).digest()[0]

@@ -34,7 +34,7 @@ def _parsed(value: object) -> object:
 
 
 def _checked_formula(tree: Node) -> Node:
-    expand(tree)
+    expand(tree)  # raises FormulaError if it is not valid
     return tree
 
 
@@ -84,7 +84,8 @@ class StudyParameters(Message):
         if self.model is not None:
             if self.model not in models:
                 raise ValueError(f"model is {self.model}; use one of {', '.join(models)}")
-            if (self.model == COX) != is_survival:
+            is_cox = self.model == COX
+            if is_cox != is_survival:
                 raise ValueError(
                     "the model cox, and only that, needs Surv(time, event) before the ~; change one of them"
                 )
@@ -136,7 +137,7 @@ class Selection:
 
     @cached_property
     def required(self) -> tuple[Node, ...]:
-        """The expressions in which a missing value leaves out the row."""
+        """The expressions in which a missing value leaves out the row. As in R, that includes ``x`` in ``. - x``."""
         return distinct([*self.formula.variables, self.formula.cluster, *self.formula.removed])
 
     @cached_property
@@ -147,12 +148,13 @@ class Selection:
 
     @cached_property
     def surveyed(self) -> frozenset[str]:
-        """The columns that the survey compares, unless they have dates."""
+        """The columns that the survey compares between the sites before round 1, unless they have dates."""
         return frozenset(key for variable in self.variables for key in variable.columns)
 
     @cached_property
     def read(self) -> frozenset[str]:
         """The columns whose values are needed."""
+        # A subtracted term such as log(x) has to be computed to see where it is missing. A plain column need not be.
         removed_calls = [node for node in self.formula.removed if node.kind == "Call"]
         others = distinct([self.parameters.subset, *removed_calls])
         return self.surveyed.union(*(node.columns for node in others))
@@ -170,7 +172,7 @@ class Selection:
         nodes = [*factors, *self.formula.strata, self.by]
         if self.has_coded_outcome:
             nodes.append(self.formula.outcome)
-        keys = map(functions.source_column, distinct(nodes))
+        keys = map(functions.source_column, distinct(nodes))  # x for factor(x), but None for factor(x > 0)
         return frozenset(key for key in keys if key in self.surveyed)
 
     @cached_property
@@ -179,5 +181,5 @@ class Selection:
         variables = [variable for term in self.formula.terms for variable in term]
         if not self.has_coded_outcome:
             variables.append(self.formula.outcome)
-        nodes = map(functions.unwrapped, variables)
+        nodes = map(functions.unwrapped, variables)  # without parentheses and I()
         return frozenset(name_key(node.name) for node in nodes if node.kind == "Column")

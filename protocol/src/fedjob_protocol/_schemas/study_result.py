@@ -3,6 +3,9 @@
 `StudyResult`, at the end, is the whole; reports and the Python API read it. Counts are true here, and the report hides
 small ones. Columns and their levels appear as *keys*, which are normalised spellings, and sites as `site_level`. The
 report replaces both by the names that the sites use.
+
+``by`` is the study's parameter for the column whose groups are compared, such as the treatment. *Table 1* describes the
+patients in these groups. A *gap* is a missing value. A coefficient is *aliased* if its column follows from others.
 """
 
 import re

@@ -47,9 +47,10 @@ class Comparison(SurveyCheck[PooledFigures]):
 
     @override
     def question_after(self, survey: TableSurvey, preparation: Preparation) -> PooledFigures | None:
-        if survey.basis is not Basis.TOTALS:
+        if survey.basis is not Basis.TOTALS:  # only a survey under secure aggregation needs this check
             return None
-        return PooledFigures(columns=pooled_columns(survey.sites[0].summary))
+        all_sites = survey.sites[0].summary  # its one entry has the totals
+        return PooledFigures(columns=pooled_columns(all_sites))
 
     @override
     def ask(self, state: ComparisonState) -> Mapping[str, Channel]:
@@ -61,36 +62,40 @@ class Comparison(SurveyCheck[PooledFigures]):
             raise DisclosureError(
                 "sites compare themselves only with secure aggregation, and without differential privacy"
             )
-        if len(state.question.columns) != len(site.summary(Question()).columns) + 1:
+        num_declared = len(site.summary(Question()).columns)
+        if len(state.question.columns) != num_declared + 1:  # the question also has the outcome
             raise DisclosureError("the pooled figures are not those of privacy.columns")
 
     @override
     def contribute(self, state: ComparisonState, site: StatisticSite) -> Mapping[str, Any]:
-        blank, sums = site.summary_sums()
-        summary = _with_declared_spelling(site.summary(Question()), blank, sums)
+        schema, sums = site.summary_sums()
+        summary = _with_declared_spelling(site.summary(Question()), schema, sums)
         flags, warnings = site_flags(summary, state.question.columns)
-        if not summary.is_partition:
+        if not summary.is_partition:  # simulated clients share one file, and may differ on purpose
             site.tell_owner(self.title, warnings)
-        return {EXAMPLES: summary.rows, SCHEMA: blank, **flags}
+        return {EXAMPLES: summary.rows, SCHEMA: schema, **flags}
 
     @override
     def agreed(self, state: ComparisonState) -> tuple[object, ...]:
-        # With other figures for its peers, a server could silence their flags and read those of one site.
+        # All sites sign the question. Otherwise a server could send all but one of them figures that raise no flag,
+        # and the total would show the flags of that one site.
         return _schema(state), state.question
 
     @override
     def update(self, state: ComparisonState, totals: Totals) -> ComparisonState:
-        findings = flagged(_schema(state), state.question.columns, totals.values, len(totals.weights))
+        num_sites = len(totals.weights)
+        findings = flagged(_schema(state), state.question.columns, totals.values, num_sites)
         return replace(state, result=findings)
 
 
-def _with_declared_spelling(summary: SiteSummary, blank: SiteSummary, sums: Mapping[str, int]) -> SiteSummary:
+def _with_declared_spelling(summary: SiteSummary, schema: SiteSummary, sums: Mapping[str, int]) -> SiteSummary:
     """Return a site's summary with the manifest's names for columns and levels, which the totals have too."""
 
     def with_signs(declared: ColumnSummary, original: ColumnSummary) -> ColumnSummary:
+        """Restore what the sums lack: signs of mistakes, such as 999 for a missing value, and the codes' range."""
         return declared.model_copy(update={"signs": original.signs, "coding": original.coding})
 
-    from_sums = total_summary(blank, defaultdict(int, sums))
+    from_sums = total_summary(schema, defaultdict(int, sums))
     outcome = with_signs(from_sums.outcome, summary.outcome)
     pairs = zip(from_sums.columns, summary.columns, strict=True)
     columns = tuple(with_signs(declared, original) for declared, original in pairs)
@@ -98,7 +103,7 @@ def _with_declared_spelling(summary: SiteSummary, blank: SiteSummary, sums: Mapp
 
 
 def _schema(state: ComparisonState) -> SiteSummary:
-    first = shared_schema(state.schemas)
-    if first is None or len(first.columns) + 1 != len(state.question.columns):
+    schema = shared_schema(state.schemas)
+    if schema is None or len(schema.columns) + 1 != len(state.question.columns):
         raise AlgorithmError("a site reads privacy.columns differently than in the survey; start the job again")
-    return first
+    return schema

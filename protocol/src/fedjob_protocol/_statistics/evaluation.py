@@ -2,7 +2,8 @@
 
 Pooled metrics are means, weighted by examples. A mean of the sites' AUCs is not the AUC of all examples, so built-in
 trainers also send the sums behind their metrics; if all sites do, metrics from these sums replace the means. Under
-secure aggregation the answers are *masked*, and the operator sees only totals.
+secure aggregation the answers are *masked*, and the operator sees only totals. Each *party*, a process that answers for
+its clients, then first announces the names of its custom metrics. The *roster* lists these announcements.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -31,7 +32,10 @@ MAX_PROBLEMS: Final = 3
 LARGEST_METRIC: Final = 1e100
 """Largest value of a client's metric. A larger one would make the combined metric infinite."""
 UNCOUNTED: Final = "fedjob/uncounted"
-"""Among a party's names: some of its clients announce 1 example since they have no count. It gets no weight."""
+"""A marker that a party announces beside its metrics' names if some of its clients do not count their examples.
+
+Each of those clients claims 1 example. The marker has no value, so it never appears as a metric.
+"""
 
 
 class EvaluationSettings(Message):
@@ -104,7 +108,7 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
     @override
     def announced(self, names: Iterable[str]) -> tuple[str, ...]:
         names = set(names)
-        announced = own_names(names)
+        announced = own_names(names)  # the custom metrics
         if UNCOUNTED in names:
             announced += (UNCOUNTED,)
         return announced[:MAX_METRICS]
@@ -125,12 +129,13 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
     def _recorded(self, index: int, view: EvaluationView) -> ClientEvaluation:
         """Return a client's answer without the names and numbers that a record cannot hold."""
         finite = {name: value for name, value in view.metrics.items() if abs(value) <= LARGEST_METRIC}  # also not NaN
+        is_valid_count = view.examples is not None and 0 <= view.examples <= MAX_EXAMPLES
         return ClientEvaluation(
             client=index,
-            examples=view.examples if view.examples is not None and 0 <= view.examples <= MAX_EXAMPLES else None,
+            examples=view.examples if is_valid_count else None,
             metrics=self.recordable(finite),
             problem=view.message[:MAX_MESSAGE] if view.message else None,
-            baseline=view.baseline and view.baseline.of_client(index),
+            baseline=view.baseline.of_client(index) if view.baseline else None,
         )
 
     def _limited(self, answers: Sequence[ClientEvaluation]) -> list[ClientEvaluation]:
@@ -150,14 +155,14 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
 def _masked_result(state: EvaluationInquiry, totals: Totals, failed: Sequence[ClientEvaluation]) -> PooledMetrics:
     """Read the metrics from a secure sum."""
     pooled = metric_totals(totals.values)
-    problem = _answers_problem(failed, state.absent, ())
+    problem = _answers_problem(failed, pending=state.absent, finite_names=())
     if pooled.not_finite:
         problem = NON_FINITE_METRICS + ", ".join(pooled.not_finite)
     uncounted: list[int] = []
     for party in state.roster:
         if UNCOUNTED in party.names:
             uncounted += [client for client, examples in party.examples.items() if examples == 1]
-    # An empty answer makes the job warn of an unweighted mean.
+    # These clients are listed without a number of examples, which makes the job warn of an unweighted mean.
     clients = tuple(ClientEvaluation(client=client) for client in sorted(uncounted)[:MAX_CLIENT_EVALUATIONS])
     examples = sum(totals.weights.values())
     return PooledMetrics(metrics=pooled.metrics, examples=examples, problem=problem, clients=clients, sums=pooled.sums)
@@ -167,7 +172,9 @@ def _over_all_examples(result: PooledMetrics, views: Sequence[EvaluationView]) -
     """Replace means over the clients by metrics over all their examples, if every client has sent its sums."""
     vectors = [view.sums for view in views if view.sums and view.sums.keys() <= NAMES]
     sums = added(vectors)
-    if not vectors or len(vectors) < len(views) or any(total.bit_length() > 255 for total in sums.values()):
+    is_complete = bool(vectors) and len(vectors) == len(views)
+    overflows = any(total.bit_length() > 255 for total in sums.values())  # a record holds signed sums of 256 bits
+    if not is_complete or overflows:
         return result
     return replace(result, metrics={**(result.metrics or {}), **pooled_metrics(sums)}, sums=sums)
 
@@ -183,15 +190,20 @@ def combined(
         takes_mean: Return means weighted by examples; otherwise, for strategies that do not trust their clients,
             medians in which every client counts the same.
     """
-    answers = sorted(answers, key=lambda item: item.client)
-    names = sorted({name for item in answers for name in item.metrics})
-    measured = {name: [item for item in answers if name in item.metrics] for name in foremost(names)}
-    spread = {name: _spread(items, name) for name, items in measured.items()}
-    means = {name: item.mean for name, item in spread.items()}
-    medians = {name: median(item.metrics[name] for item in items) for name, items in measured.items()}
+    answers = sorted(answers, key=lambda answer: answer.client)
+    names = sorted({name for answer in answers for name in answer.metrics})
+    spread = {}
+    metrics = {}
+    for name in foremost(names):  # as many as a message can have
+        with_metric = [answer for answer in answers if name in answer.metrics]
+        spread[name] = _spread(with_metric, name)
+        if takes_mean:
+            metrics[name] = spread[name].mean
+        else:
+            metrics[name] = median(answer.metrics[name] for answer in with_metric)
     return PooledMetrics(
-        metrics=means if takes_mean else medians,
-        examples=sum(item.examples or 0 for item in answers),
+        metrics=metrics,
+        examples=sum(answer.examples or 0 for answer in answers),
         problem=_answers_problem(answers, pending, names),
         clients=tuple(answers[:MAX_CLIENT_EVALUATIONS]),
         spread=spread,
@@ -212,15 +224,20 @@ def _spread(answers: Sequence[ClientEvaluation], name: str) -> Spread:
 
 
 def _weight(answer: ClientEvaluation) -> int:
-    if answer.weight:
+    if answer.weight:  # set only if it was capped
         return answer.weight
     return 1 if answer.examples is None else answer.examples
 
 
-def _answers_problem(answers: Sequence[ClientEvaluation], pending: Sequence[int], names: Sequence[str]) -> str | None:
-    """Return the metrics that are finite at no client, else the clients without metrics."""
-    if nowhere := {name for item in answers for name in non_finite_metrics(item.problem)} - set(names):
-        return NON_FINITE_METRICS + ", ".join(sorted(nowhere))
-    problems = [f"client {item.client}: {item.problem}" for item in answers if item.problem and not item.metrics]
+def _answers_problem(
+    answers: Sequence[ClientEvaluation], pending: Sequence[int], finite_names: Sequence[str]
+) -> str | None:
+    """Return a message about the metrics that are finite at no client, or else about the clients without metrics."""
+    not_finite_somewhere = {name for answer in answers for name in non_finite_metrics(answer.problem)}
+    finite_nowhere = not_finite_somewhere - set(finite_names)
+    if finite_nowhere:
+        return NON_FINITE_METRICS + ", ".join(sorted(finite_nowhere))
+    failed = [answer for answer in answers if answer.problem and not answer.metrics]
+    problems = [f"client {answer.client}: {answer.problem}" for answer in failed]
     problems += [f"client {index} did not answer in time" for index in pending]
     return shortened(problems, MAX_PROBLEMS, "; ") or None

@@ -5,6 +5,8 @@ The operator sends the question of an `Inquiry`. Each client calls ``check_discl
 
 Under secure aggregation, answers are *masked*: they are vectors of integers of which only the total can be read. A
 *party* is a process that sends one such vector for its clients, and the *roster* lists the parties.
+
+A *channel* is one named part of an answer. The *survey* is the first statistic: it summarises the sites' tables.
 """
 
 from abc import abstractmethod
@@ -35,7 +37,7 @@ ResultT = TypeVar("ResultT")
 
 @dataclass(frozen=True, kw_only=True)
 class Inquiry(Generic[QuestionT, ResultT]):
-    """The state of a statistic. Sites receive the first three fields; the engine fills in the next four."""
+    """The state of a statistic. Sites receive `question`, `is_masked` and `model`; the rest describes their answers."""
 
     question: QuestionT
     is_masked: bool = False
@@ -86,7 +88,7 @@ class Statistic(Algorithm[Inquiry[QuestionT, ResultT], StatisticSite]):
     """
 
     purpose: ClassVar[Purpose]
-    """Its name in requests, seals and the status."""
+    """Its name in requests, secure sums and the status."""
     title: ClassVar[str]
     """Its name in logs."""
     audit_task: ClassVar[Literal["survey", "evaluate"]] = "survey"
@@ -95,9 +97,12 @@ class Statistic(Algorithm[Inquiry[QuestionT, ResultT], StatisticSite]):
     answer_channel: ClassVar[str] = "answer"
     """The only channel without masks, whose values have `answer_type`."""
     measures_model: ClassVar[bool] = False
-    """It is about a committed model, and an answer stays valid when its pod is gone. Otherwise it precedes round 0."""
+    """True if it is about a committed model, so that an answer stays valid when its pod is gone.
+
+    False if it is about the data, and precedes round 0.
+    """
     max_clients: ClassVar[int] = 1000
-    """Clients of a host in one request without masks, so that the response stays within its limit."""
+    """The most clients of one process in a request without masks, so that the response stays within its limit."""
 
     def is_masked(self, privacy: Privacy | None) -> bool:
         """Return whether a job masks the answers. Sites refuse the other form."""
@@ -108,7 +113,7 @@ class Statistic(Algorithm[Inquiry[QuestionT, ResultT], StatisticSite]):
         return state.model, state.question
 
     def announced(self, names: Iterable[str]) -> tuple[str, ...] | None:  # noqa: ARG002 - for those that need it
-        """Return `Ready.names` for a party with these sums, if `ask` depends on the roster."""
+        """Return the names that a party tells its peers, given those of its sums; ``None`` if the layout is fixed."""
         return None
 
     def layout(self, state: Inquiry[QuestionT, ResultT]) -> list[str]:
@@ -134,13 +139,14 @@ class SurveyCheck(Statistic[QuestionT, Findings]):
 def with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) -> TableSurvey:
     """Add the findings of a check to a survey."""
 
-    def joined(*lines: str) -> tuple[str, ...]:
+    def distinct_lines(*lines: str) -> tuple[str, ...]:
         return tuple(dict.fromkeys(line[:MAX_MESSAGE] for line in lines))
 
-    warnings = joined(*survey.warnings, *findings.warnings)
-    errors = joined(*survey.errors, *findings.errors)
+    warnings = distinct_lines(*survey.warnings, *findings.warnings)
+    errors = distinct_lines(*survey.errors, *findings.errors)
     if len(warnings) > MAX_NOTES:
-        warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
+        num_shown = MAX_NOTES - 1
+        warnings = (*warnings[:num_shown], f"and {len(warnings) - num_shown} more")
     checks = (*(survey.checks or ()), purpose.value)
-    notes = (*survey.notes, *joined(*findings.notes))
+    notes = (*survey.notes, *distinct_lines(*findings.notes))
     return survey.model_copy(update={"notes": notes, "warnings": warnings, "errors": errors, "checks": checks})

@@ -1,7 +1,8 @@
 """List the statistics: the exchanges between rounds whose small answers go to the operator.
 
 Clients look up the statistic of a request in `STATISTICS`, by its purpose. The operator asks `survey_checks` what
-follows a job's survey. A new statistic needs a member of `Purpose`, and an entry here or in a workload's part.
+follows a job's *survey*, the summary of the sites' tables. A new statistic needs a member of `Purpose`, and an entry
+here or in a *part*: the file ``statistics.py`` of a workload, such as the studies.
 """
 
 from collections.abc import Iterator, Mapping
@@ -40,5 +41,5 @@ def survey_checks(
     statistics = dict(STATISTICS)
     part = part_of_job("statistics", StatisticsPart, model, algorithm)
     for check in part.checks_of_job(parameters, site_names):
-        statistics[check.purpose] = check
+        statistics[check.purpose] = check  # replaces the instance without parameters, and keeps its place
     return [statistic for statistic in statistics.values() if isinstance(statistic, SurveyCheck)]

@@ -35,25 +35,35 @@ class MetricTotals(NamedTuple):
 def metric_figures(view: EvaluationView) -> dict[str, int]:
     """Return one client's part of the vector."""
     weight = 1 if view.examples is None else view.examples
-    figures = {"clients": 1} | {f"lost/{name}": min(weight, 1) for name in non_finite_metrics(view.message)}
+    figures = {"clients": 1}
+    for name in non_finite_metrics(view.message):
+        figures[f"lost/{name}"] = min(weight, 1)  # a client without examples does not spoil the metric
     for name, value in view.metrics.items():
         if abs(value) * weight <= LARGEST:
             figures |= {f"mean/{name}": to_fixed(Fraction(value) * weight), f"weight/{name}": weight}
         else:
             figures[f"lost/{name}"] = 1
     if view.sums and view.sums.keys() <= NAMES:
-        figures |= {"pooled": 1} | {f"sum/{name}": total for name, total in view.sums.items()}
+        figures["pooled"] = 1
+        figures |= {f"sum/{name}": total for name, total in view.sums.items()}
     return figures
 
 
 def own_names(figures: Iterable[str]) -> tuple[str, ...]:
-    """Return the names of the metrics that a party has to announce."""
-    names = {name.partition("/")[2] for name in figures if name.startswith(("mean/", "lost/"))}
+    """Return the custom metrics among the entries of a party's vector, which it has to announce."""
+    names = set()
+    for entry in figures:
+        if entry.startswith(("mean/", "lost/")):
+            _, _, name = entry.partition("/")
+            names.add(name)
     return tuple(sorted(names.difference(USUAL)))[:MAX_METRICS]
 
 
 def metric_layout(roster: Iterable[Ready]) -> list[str]:
-    """Return the entries of the vector in order. It omits a metric of too few parties, whose mean would be theirs."""
+    """Return the entries of the vector in order, given the announcements of all parties.
+
+    A metric that too few parties have is left out, since its mean would reveal their values.
+    """
     parties_by_metric = Counter[str]()
     for party in roster:
         if party.has_examples:
@@ -77,13 +87,21 @@ def metric_totals(totals: Mapping[str, int]) -> MetricTotals:
     for name, weight in entries_of("weight/").items():
         if weight > 0 and name not in not_finite:
             means[name] = totals[f"mean/{name}"] / (weight * ONE)
-    if totals["pooled"] != totals["clients"]:
-        return MetricTotals(means, None, not_finite)
+    all_have_sums = totals["pooled"] == totals["clients"]
+    if not all_have_sums:
+        return MetricTotals(metrics=means, sums=None, not_finite=not_finite)
     sums = {name: totals[f"sum/{name}"] for name in _with_zeros(entries_of("sum/"))}
     return MetricTotals(means | pooled_metrics(sums), sums, not_finite)
 
 
 def _with_zeros(names: Iterable[str]) -> list[str]:
-    """Add the sums that belong to those that are not zero: none of 50 rows may be correct."""
-    parts = {"rows": ("loss",), "yes": ("trueYes", "correct"), "no": ("trueNo", "correct"), "yy": ("y",)}
-    return sorted({part for name in names for part in (name, *parts.get(name, ()))})
+    """Return the names of the sums that are not zero, and of the companions that were computed with them.
+
+    In the vector, a sum of zero looks like an absent one. But if ``yes`` is 50, a ``trueYes`` of 0 is a real result.
+    """
+    companions = {"rows": ("loss",), "yes": ("trueYes", "correct"), "no": ("trueNo", "correct"), "yy": ("y",)}
+    computed = set()
+    for name in names:
+        computed.add(name)
+        computed.update(companions.get(name, ()))
+    return sorted(computed)

@@ -3,7 +3,8 @@
 Each site summarises its columns. The pooled summaries give the warnings about sites that differ, and the
 *preparation*: the means, scales and levels by which all sites encode their rows. Under secure aggregation the answers
 are *masked*, so the operator sees only their totals. Each site then also sends its *schema*, the declared columns
-without figures, which fixes the layout of the sums.
+without figures, which fixes the layout of the sums. A *party* is a process that sends one masked answer for all its
+clients, and the *roster* lists the parties.
 """
 
 from collections.abc import Iterable, Mapping
@@ -43,10 +44,11 @@ class SurveyStatistic(Statistic[Question, PooledSurvey]):
     """Name of the built-in model; ``None`` for a custom trainer."""
     site_names: Mapping[int, str] = field(default_factory=dict)
     has_noise: bool = False
+    """True if the job has differential privacy."""
 
     @override
     def is_masked(self, privacy: Privacy | None) -> bool:
-        # With differential privacy, sites answer from the manifest.
+        # With differential privacy, sites describe their columns as the manifest does, so there is nothing to mask.
         return privacy is not None and privacy.differential is None and super().is_masked(privacy)
 
     @override
@@ -75,6 +77,7 @@ class SurveyStatistic(Statistic[Question, PooledSurvey]):
     def update(self, state: SurveyState, totals: Totals) -> SurveyState:
         if state.is_masked:
             survey, preparation = pool_totals(self._schema(state), totals.values, self.model)
+            # Each client gets the schema of its party, which has the fingerprints. `examples` is keyed by client.
             answers = {client: state.schemas[ready.party] for ready in state.roster for client in ready.examples}
         else:
             answers = totals[self.answer_channel]
@@ -89,18 +92,19 @@ class SurveyStatistic(Statistic[Question, PooledSurvey]):
         return replace(state, result=(survey, preparation))
 
     def _schema(self, state: SurveyState) -> SiteSummary:
-        if (first := shared_schema(state.schemas)) is None:
-            differences = other_designs(self._sites(state.schemas))
+        schema = shared_schema(state.schemas)
+        if schema is None:
+            differences = other_designs(self._sites(state.schemas))  # messages about sites with other settings
             raise AlgorithmError(next(differences, "the sites read the columns of privacy.columns differently"))
-        return first
+        return schema
 
     def _sites(self, summaries: Mapping[int, SiteSummary | None]) -> list[SurveyedSite]:
-        names = distinct_names(self.site_names, summaries)
-        return [
-            SurveyedSite(client=index, name=name, summary=_comparable(summary))
-            for index, name in names.items()
-            if (summary := summaries[index])
-        ]
+        sites = []
+        for index, name in distinct_names(self.site_names, summaries).items():
+            summary = summaries[index]
+            if summary:
+                sites.append(SurveyedSite(client=index, name=name, summary=_without_fingerprints(summary)))
+        return sites
 
 
 def distinct_names(site_names: Mapping[int, str], clients: Iterable[int]) -> dict[int, str]:
@@ -113,18 +117,18 @@ def distinct_names(site_names: Mapping[int, str], clients: Iterable[int]) -> dic
 
 def shared_schema(schemas: Mapping[int, SiteSummary | None]) -> SiteSummary | None:
     """Return the declared columns, if all parties have the same."""
-    blanks = [None if schema is None else _comparable(schema) for schema in schemas.values()]
-    if not blanks or any(blank != blanks[0] for blank in blanks):
+    comparable = [None if schema is None else _without_fingerprints(schema) for schema in schemas.values()]
+    if not comparable or any(schema != comparable[0] for schema in comparable):
         return None
-    return blanks[0]
+    return comparable[0]
 
 
-def _comparable(summary: SiteSummary) -> SiteSummary:
+def _without_fingerprints(summary: SiteSummary) -> SiteSummary:
     return summary.model_copy(update={"provenance": None})
 
 
 def _provenance(answers: Mapping[int, SiteSummary | None]) -> tuple[SurveyedProvenance, ...] | None:
-    """List each set of fingerprints of data and code once, with its clients. Those of a host share theirs."""
+    """List each set of fingerprints of data and code once, with its clients. Clients of one process share theirs."""
     clients_by_provenance: dict[Provenance, list[int]] = {}
     for client in sorted(answers):
         summary = answers[client]

@@ -3,6 +3,8 @@
 The operator posts a `StepTask`, and gets a `StepView`. A *host* is a process with several clients. The step is either a
 *round*, whose answers are uploaded to the aggregator, or a *statistic*, such as a survey or an evaluation, whose
 answers come back in the view. The operator decides on statistics; only a round changes the model, and needs a commit.
+
+Under secure aggregation, a step is *masked*: each process, a *party*, hides its answers in a sum over all parties.
 """
 
 from typing import Annotated, Any, Final, Self
@@ -66,6 +68,7 @@ class StepTask(Message):
     @field_validator("question")
     @classmethod
     def _typed(cls, question: object, info: ValidationInfo) -> Message | None:
+        """Parse the question as the message that its statistic defines. A round has none."""
         statistic = STATISTICS.get(info.data.get("purpose", ""))
         return statistic.question_type.model_validate(question or {}) if statistic else None
 
@@ -88,12 +91,18 @@ class StepTask(Message):
             return None
         if self.base is None or self.config is None or self.seeds.keys() != set(self.clients):
             return "a round needs a committed model as its origin, a config, and the seed of each client"
-        if self.masked_attempt and not (self.sum_url and self.masked_attempt == self.destination.attempt):
-            return "a masked sum needs a sumUrl, and the attempt of its destination"
+        if self.masked_attempt:
+            is_same_attempt = self.masked_attempt == self.destination.attempt
+            if not self.sum_url or not is_same_attempt:
+                return "a masked sum needs a sumUrl, and the attempt of its destination"
         return None
 
     def _statistic_problem(self) -> str | None:
-        """Tie a statistic to one round: under another number, a party would reveal a second sum of the same values."""
+        """Check that a statistic has the only round number that fits it.
+
+        A party unmasks one sum for each purpose and round. Under another number, it would unmask a second sum of the
+        same values, and the difference of the two could show a single site's.
+        """
         if self.destination is not None or self.queries is not None:
             return "a statistic has no destination"
         if STATISTICS[self.purpose].measures_model:
@@ -107,7 +116,9 @@ class StepTask(Message):
     def base(self) -> ModelReference | None:
         """The origin, if it is a committed model of this job."""
         origin = self.origin
-        if origin is None or origin.round is None or origin.digest is None or origin.token is not None:
+        if origin is None or origin.round is None or origin.digest is None:
+            return None
+        if origin.token is not None:  # only another job's model comes with a token
             return None
         return ModelReference(round=origin.round, digest=origin.digest)
 
@@ -135,7 +146,10 @@ class StepTask(Message):
 
     @property
     def agreed_rule(self) -> SumRule | None:
-        """The rule without the number of participants, which only bounds the values, and is smaller after a seal."""
+        """The rule for adding updates, as all parties must agree on it: without the number of participants.
+
+        That number only bounds the values. It shrinks when a sum is repeated with just the parties that were in it.
+        """
         if self.sum_rule is None:
             return None
         return self.sum_rule.model_copy(update={"participants": 1})
@@ -143,8 +157,8 @@ class StepTask(Message):
     @property
     def settings(self) -> object:
         """All that the answers depend on besides job, round and model."""
-        signed = (self.base, self.columns, self.agreed_rule) if self.masked_attempt else None
-        return self.purpose, self.question, self.config, self.seed, self.preparation, signed
+        signed_by_parties = (self.base, self.columns, self.agreed_rule) if self.masked_attempt else None
+        return self.purpose, self.question, self.config, self.seed, self.preparation, signed_by_parties
 
 
 class ClientAnswer(Answer):
@@ -170,6 +184,7 @@ class StepView(TaskView):
     @field_validator("answers")
     @classmethod
     def _typed(cls, answers: dict[int, ClientAnswer], info: ValidationInfo) -> dict[int, ClientAnswer]:
+        """Parse each value as the answer that the statistic defines. A round has none."""
         statistic = STATISTICS.get(info.data.get("purpose", ""))
         if statistic is None:
             return {}

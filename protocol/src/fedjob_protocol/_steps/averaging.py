@@ -3,6 +3,9 @@
 The engine runs only algorithms, so `as_algorithm` wraps a strategy such as FedAvg or Krum in one of these two. Their
 `update` computes nothing yet. It returns `Tensors`, which call the strategy for one block of elements when the
 aggregator writes that block of the checkpoint. So the next model is never in memory as a whole.
+
+A strategy's *arrays* are what it keeps from round to round, such as momentum. Each is *flat*: one vector with as many
+elements as all tensors of the model together.
 """
 
 from collections.abc import Mapping, Sequence
@@ -48,6 +51,7 @@ class Averaging(Algorithm):
             raise AlgorithmError("the last round was committed with a state that does not match the current strategy")
 
         def advance(name: str, begin: int, mean: Floats) -> Floats:
+            """Return a block of one of the strategy's arrays after this round, given that block of the mean update."""
             if previous_arrays:
                 previous = previous_arrays.read(name, begin, mean.size)
             else:
@@ -59,12 +63,13 @@ class Averaging(Algorithm):
 
         def read_next_model(tensor: str, begin: int, count: int) -> Floats:
             mean = np.asarray(means.read(tensor, begin, count), dtype=np.float64)
-            if tensor in state.statistics:  # momentum would carry a variance below zero
+            # Statistics, such as BatchNorm's, take the plain mean: momentum could carry a variance below zero.
+            if tensor in state.statistics:
                 return mean + model.read(tensor, begin, count)
             flat_begin = model.begins[tensor] + begin
             next_arrays = {}
             for spec in specs:
-                as_stored = narrowed(spec, advance(spec.name, flat_begin, mean))
+                as_stored = narrowed(spec, advance(spec.name, flat_begin, mean))  # rounded to its type in the file
                 next_arrays[spec.name] = as_stored.astype(np.float64)
             change = checked(strategy.change_of(tensor, mean, MappingProxyType(next_arrays)), count, strategy)
             if factor != 1.0:
@@ -79,7 +84,7 @@ class KeptUpdates(Updates, Protocol):
     """All single updates of a round, which the aggregator keeps on disk. Elements are counted over all tensors."""
 
     findings: dict[int, Finding]
-    """Remarks by position, for the record of the round."""
+    """The strategy's remarks on single updates, by their position among all updates, for the record of the round."""
 
     @property
     def block_elements(self) -> int:
@@ -99,7 +104,7 @@ class RobustAveraging(Algorithm):
 
     @override
     def ask(self, state: State) -> Mapping[str, Channel]:
-        return {UPDATE: Each(None, about="an update of the model")}
+        return {UPDATE: Each(shape=None, about="an update of the model")}  # no shape: the tensors of the model
 
     @override
     def update(self, state: State, totals: Totals) -> State:
@@ -114,7 +119,8 @@ class RobustAveraging(Algorithm):
 
         selection = strategy.select(updates)
         kept = sorted(set(selection.kept))
-        if not kept or not {*kept, *selection.findings} <= set(range(num_updates)):
+        named_positions = {*kept, *selection.findings}
+        if not kept or not named_positions <= set(range(num_updates)):
             raise AlgorithmError(f"{type(strategy).__name__} selected {kept} of {num_updates} updates")
         weights = updates.examples
         kept_weights = [weights[position] for position in kept]
@@ -129,8 +135,8 @@ class RobustAveraging(Algorithm):
             change = checked(strategy.combine_of(tensor, values, kept_weights), count, strategy)
             squared_distances = squared_distances + np.square(values - change).sum(axis=1)
             elements_left -= count
-            if not elements_left:
-                remarks = strategy.review(np.sqrt(squared_distances))
+            if elements_left == 0:  # this was the last block, so the distances are complete
+                remarks = strategy.review(np.sqrt(squared_distances))  # by position among the kept updates
                 findings = {kept[position]: finding for position, finding in remarks.items()}
                 updates.findings = findings | dict(selection.findings)
             return change + model.read(tensor, begin, count)

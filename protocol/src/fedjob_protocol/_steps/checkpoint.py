@@ -1,8 +1,8 @@
 """Convert the state of an algorithm to the contents of a checkpoint, and back.
 
 The aggregator calls `stored` when it commits a round. It and the sites call `restored` when the next round starts. The
-state's notes are in the metadata of the model's file. Its arrays are a separate file, which sites download only if the
-algorithm runs there.
+state's *notes*, its named texts, are in the metadata of the model's file. Its arrays are a separate file, which sites
+download only if the algorithm runs there.
 
 An algorithm may also keep *memory* at each client. A client cannot know whether its answer has counted, and Scaffold
 would drift if a late answer changed its memory. So the array `COUNTED` names the round of each client's valid memory.
@@ -27,7 +27,7 @@ COUNTED: Final = "fedjob.counted"
 """With ``keeps_memory``, an array by client: the last round in which its answer counted, or 0. A client takes its
 memory from that round, so an answer that came too late leaves no trace."""
 _RELEASED_KEYS: Final = {f"{NOTE_PREFIX}newton": "fedjob.newton"}
-"""The keys under which some notes are stored instead, since the digests of released jobs cover them."""
+"""The keys that earlier releases gave some notes. They stay, since another key would change a checkpoint's digest."""
 
 
 def restored(
@@ -40,7 +40,8 @@ def restored(
 ) -> tuple[State, dict[int, int]]:
     """Return the state that round ``number`` starts from, and the last counted round of each client."""
     if traits.keeps_memory and int(metadata.get(ROUND_KEY, 0)) != number - 1:
-        # The job has gone back to its best model. Clients no longer have their memory of that time.
+        # The checkpoint is not the previous round's: the job has gone back to its best model. Clients do not have
+        # their memory of that time, so the algorithm starts again with only the model.
         return State(round=number, model=model, preparation=preparation), {}
     metadata = dict(metadata)
     for note_key, released_key in _RELEASED_KEYS.items():

@@ -1,5 +1,8 @@
 """Map the channels of a round, the named values that an algorithm asks for, to the tensors of one upload.
 
+A `Mean` is averaged over the sites, a `Sum` is added up, and `Each` keeps the sites' values apart. A channel without a
+shape has the tensors of the model. The algorithm's *traits* are its declared needs, which limit the channels.
+
 A site calls `Layout.pack` on its values, and the aggregator `Layout.unpack` on their totals. For a model with the
 tensors ``w`` and ``b``, the channels ``{"update": Mean(), "rows": Sum()}`` become ``update/w`` and ``update/b`` in
 float32, and ``rows`` in float64.
@@ -33,13 +36,14 @@ class Layout:
     def __init__(self, channels: Mapping[str, Channel], model: TensorSchema, traits: Traits) -> None:
         _check(channels, traits)
         self.channels = channels
-        self._delta = model.as_delta()
+        self._update_schema = model.as_delta()  # the model's tensors, in float32
         specs = [spec for name in channels for spec in self._specs(name)]
         self.schema = TensorSchema.of(specs)
         self.weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
         self.exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
         self.per_site = {self._name(name) for name, channel in channels.items() if isinstance(channel, Each)}
         self.keeps_updates = any(isinstance(channel, Each) and channel.shape is None for channel in channels.values())
+        """True if the algorithm needs each site's whole update, as Krum does."""
         if self.keeps_updates and list(channels) != [UPDATE]:
             raise AlgorithmError(f"ask: Each(None) must be the only channel, and have the name {UPDATE!r}")
         if not self.schema.elements or self.exact.elements > MAX_EXACT:
@@ -72,9 +76,9 @@ class Layout:
             if not isinstance(channel, Mean):
                 return exact[self._name(name)]
             if channel.shape is None:
-                return Tensors(self._delta, partial(read, name))
+                return Tensors(self._update_schema, partial(read, name))
             (spec,) = self._specs(name)
-            return read(name, None, 0, spec.elements).reshape(spec.shape)
+            return read(name, tensor=None, begin=0, count=spec.elements).reshape(spec.shape)
 
         return {name: total(name, channel) for name, channel in self.channels.items()}
 
@@ -94,16 +98,17 @@ class Layout:
         """Return the tensors of a channel: one, or without a shape one for each tensor of the model."""
         channel = self.channels[name]
         if channel.shape is None:
-            specs = self._delta.tensors
+            specs = self._update_schema.tensors
             return [TensorSpec(name=self._name(name, spec.name), dtype=DType.F32, shape=spec.shape) for spec in specs]
-        shape = tuple(map(index, np.atleast_1d(channel.shape)))
+        shape = tuple(map(index, np.atleast_1d(channel.shape)))  # 3 becomes (3,), and `index` refuses a float
         if min(shape, default=0) < 0:
             raise AlgorithmError(f"ask: the channel {name!r} has the shape {shape}; state each size")
         dtype = DType.F32 if isinstance(channel, Mean) else DType.F64
         return [TensorSpec(name=name, dtype=dtype, shape=shape)]
 
     def _by_tensor(self, name: str, value: object) -> list[Any]:
-        names = [spec.name for spec in self._delta.tensors]
+        """Return the arrays of a channel without a shape, in the order of the model's tensors."""
+        names = [spec.name for spec in self._update_schema.tensors]
         if not isinstance(value, Mapping) or value.keys() != set(names):
             raise AlgorithmError(f"contribute: the channel {name!r} has no shape, so give each tensor of the model")
         return [value[tensor] for tensor in names]
@@ -114,7 +119,8 @@ def _check(channels: object, traits: Traits) -> None:
     if not isinstance(channels, Mapping) or not channels:
         raise AlgorithmError("ask must return a dict with at least one channel; to end, return state.complete()")
     for name, channel in channels.items():
-        if not isinstance(channel, Mean | Sum | Each) or (isinstance(channel, Sum) and channel.shape is None):
+        is_sum_without_shape = isinstance(channel, Sum) and channel.shape is None
+        if not isinstance(channel, Mean | Sum | Each) or is_sum_without_shape:
             raise AlgorithmError(f"ask: the channel {name!r} is {channel!r}; use Mean(), Sum(shape) or Each(shape)")
         if not isinstance(name, str) or "/" in name:
             raise AlgorithmError(f"ask: a channel has the name {name!r}; use a string without '/'")
@@ -122,7 +128,8 @@ def _check(channels: object, traits: Traits) -> None:
             raise AlgorithmError(f"ask: the channel {name!r} is Each; declare the trait reads_each_site")
         if isinstance(channel, Mean) and not traits.trains:
             raise AlgorithmError(f"ask: the channel {name!r} is a Mean, but only a training has a weight; use Sum")
-        if not traits.has_site_code and (name != UPDATE or channel.shape is not None):
+        is_plain_update = name == UPDATE and channel.shape is None
+        if not traits.has_site_code and not is_plain_update:
             sent = f"with has_site_code=False, sites send only {UPDATE!r}, without a shape"
             raise AlgorithmError(f"ask: {sent}; remove the channel {name!r} or the trait")
 
@@ -132,11 +139,11 @@ def _fitted(spec: TensorSpec, value: Any, what: str) -> Array:
     array = as_floats(value, what)
     if array.shape != spec.shape:
         error = AlgorithmError(f"{what} has another shape than {spec.shape}; return the one that ask has stated")
-        error.add_note(f"it has {array.shape}")  # which may be a number of rows
+        error.add_note(f"it has {array.shape}")  # not in the message, which leaves the site: it may count rows
         raise error
     if array.ndim and np.asarray(value).dtype == bool:
         raise AlgorithmError(f"{what} has booleans, whose matrix product does not count; convert them to float first")
     if spec.dtype is DType.F64 and not (np.abs(array) <= LARGEST).all():
         raise AlgorithmError(f"{what} is not finite, or above {LARGEST:.4g}; leave out gaps, or use larger units")
-    with np.errstate(over="ignore"):  # whoever folds an update refuses infinite values
+    with np.errstate(over="ignore"):  # infinite values are refused later, when the update is added
         return array.astype(spec.dtype.numpy, copy=False)

@@ -61,6 +61,7 @@ class Tensors(Mapping[str, Floats]):
         specs = self.schema.tensors
         end = begin + count
         parts = []
+        # Start with the array that has the element `begin`.
         position = bisect_right(specs, begin, key=lambda spec: self.begins[spec.name]) - 1
         while begin < end:
             spec = specs[position]
@@ -80,7 +81,8 @@ class Tensors(Mapping[str, Floats]):
 
     @override
     def __getitem__(self, name: str) -> Floats:
-        whole = np.concatenate([np.zeros(0), *self.blocks(name)]).reshape(self.specs[name].shape)
+        empty = np.zeros(0)  # makes the result float64, and serves an array that has no blocks
+        whole = np.concatenate([empty, *self.blocks(name)]).reshape(self.specs[name].shape)
         whole.flags.writeable = False  # it is a copy, so a change in place would be lost
         return whole
 
@@ -100,7 +102,7 @@ class Tensors(Mapping[str, Floats]):
 def as_floats(value: Any, what: str) -> Array:
     """Return real numbers as an array of float32 if they are that, otherwise of float64."""
     array = np.asarray(value, order="C")
-    if array.dtype.kind not in "biuf":
+    if array.dtype.kind not in "biuf":  # boolean, signed, unsigned, float
         raise AlgorithmError(f"{what} is a {type(value).__name__} of {array.dtype}; give real numbers")
     return array if array.dtype == np.float32 else array.astype(np.float64, copy=False)
 

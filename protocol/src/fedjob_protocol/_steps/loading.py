@@ -99,7 +99,11 @@ def _refusal(name: str, problem: str) -> Refusal:
 
 
 def _traits_to_declare(name: str, strategy: Strategy | Algorithm) -> Traits | None:
-    """Return ``None`` for the default, and for the strategy of an entry point, whose released manifests have none."""
+    """Return the traits that a manifest has to declare, or ``None`` if it needs none.
+
+    It needs none for plain averaging, the default. Nor does it for a strategy from an entry point, since manifests of
+    earlier releases name those without traits.
+    """
     traits = as_algorithm(strategy).traits
     if traits == AVERAGING:
         return None
@@ -117,12 +121,12 @@ def _check_traits(settings: StrategySettings, strategy: Strategy | Algorithm) ->
 
 
 def _built_in(settings: StrategySettings) -> Strategy | Algorithm:
-    make = implementation(settings.name)
+    kind = implementation(settings.name)
     try:
         parameters = STRATEGIES[settings.name].model_validate(settings.parameters)
     except ValidationError as error:
         raise _refusal(settings.name, field_errors(error)) from None
-    strategy: Strategy | Algorithm = make(**dict(parameters))
+    strategy: Strategy | Algorithm = kind(**dict(parameters))
     return strategy
 
 
@@ -134,6 +138,7 @@ def _custom(settings: StrategySettings) -> Strategy | Algorithm:
     try:
         factory: Any = entry.load() if entry else import_class(name)
         is_algorithm = isinstance(factory, type) and issubclass(factory, Algorithm)
+        # The factory of a strategy's entry point may take all parameters as one dict. Others take keywords.
         wants_dict = entry is not None and not is_algorithm and takes_dict(factory)
         strategy: Strategy | Algorithm = factory(parameters) if wants_dict else construct(factory, parameters)
         _check_kind(strategy)
@@ -159,6 +164,7 @@ def _entry_point(name: str) -> EntryPoint:
 
 
 def _check_kind(strategy: object) -> None:
+    """Raise an exception unless an object is an algorithm or a strategy, with valid attributes for its kind."""
     if isinstance(strategy, Algorithm):
         if not isinstance(strategy.traits, Traits):
             raise TypeError(f"traits is a {type(strategy.traits).__name__}; write traits = Traits(...)")

@@ -30,7 +30,8 @@ def construct(kind: Any, parameters: Mapping[str, Any]) -> Any:
     accepted = signature(kind).parameters.values()
     keyword_kinds = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
     named = {parameter.name: parameter for parameter in accepted if parameter.kind in keyword_kinds}
-    if list(named) == ["parameters"] and "parameters" not in parameters:
+    takes_whole_dict = list(named) == ["parameters"] and "parameters" not in parameters
+    if takes_whole_dict:
         return kind(parameters=parameters)
 
     spellings = {to_camel(name): name for name in named} | {name: name for name in named}
@@ -58,10 +59,14 @@ def construct(kind: Any, parameters: Mapping[str, Any]) -> Any:
 
 
 def takes_dict(factory: Any) -> bool:
-    """Return whether the factory of an entry point has the released form, with all parameters in one argument."""
+    """Return whether the factory of an entry point takes all parameters as one dict, as in earlier releases.
+
+    It does if it can be called with one argument, unless that argument's default or annotation shows a single value.
+    So ``make(settings)`` gets the dict, but ``make(rate: float)`` does not.
+    """
     try:
         declared = signature(factory)
-        (name,) = declared.bind({}).arguments
+        (name,) = declared.bind({}).arguments  # the argument that a dict would be passed as
     except TypeError:
         return False
     except ValueError:  # compiled code has no signature

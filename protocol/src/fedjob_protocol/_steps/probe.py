@@ -24,7 +24,8 @@ def main() -> int:
     except Refusal as refusal:
         answer = refusal.detail
         code = NOT_INSTALLED if isinstance(refusal.__cause__, ModuleNotFoundError) else 1
-    sys.stderr.write(f"\n{' '.join(answer.split())}\n")
+    one_line = " ".join(answer.split())
+    sys.stderr.write(f"\n{one_line}\n")  # the user's code may have left a line unfinished
     return code
 
 

@@ -38,7 +38,8 @@ def checked_query(query: object) -> Query:
         shape = tuple(map(index, sizes))
     except TypeError:
         raise AlgorithmError(f"queries: a query has the shape {query.shape!r}; state each size as an integer") from None
-    if min(shape, default=1) < 1 or math.prod(shape) > MAX_ANSWER_VALUES or len(shape) > MAX_DIMENSIONS:
+    is_empty = any(size < 1 for size in shape)
+    if is_empty or math.prod(shape) > MAX_ANSWER_VALUES or len(shape) > MAX_DIMENSIONS:
         limits = f"1 to {MAX_ANSWER_VALUES} values, in at most {MAX_DIMENSIONS} dimensions"
         raise AlgorithmError(f"queries: a query has the shape {shape}; ask for {limits}")
     unchecked: object = query.arrays
@@ -62,20 +63,21 @@ def _read_only_copy(name: str, value: object) -> Array:
 
 
 def checked_answer(query: Query, value: object) -> Sums:
-    """Return a site's answer as int64, not copied if it is that. An error names no value."""
+    """Return a site's answer as int64, without a copy if possible. Errors leave the site, so they name no value."""
     array = np.asarray(value)
-    if array.dtype.kind not in "iu" or not np.can_cast(array.dtype, np.int64):
+    has_integers = array.dtype.kind in "iu"  # signed or unsigned
+    if not has_integers or not np.can_cast(array.dtype, np.int64):
         problem = f"answer returned {type(value).__name__} of {array.dtype}"
         raise AlgorithmError(f"{problem}; return int64, and round fractions to a fixed unit first")
     if array.shape != query.shape:
         error = AlgorithmError(f"answer returned another shape than {query.shape}; return the one of the query")
-        error.add_note(f"it has {array.shape}")  # which may be a number of rows
+        error.add_note(f"it has {array.shape}")  # not in the message, since it may be a number of rows
         raise error
     return np.asarray(array, dtype="<i8", order="C")
 
 
 class QueryRun:
-    """One run of `Algorithm.queries`. The algorithm's exceptions pass."""
+    """One run of `Algorithm.queries`. It does not catch the algorithm's exceptions."""
 
     def __init__(self, algorithm: Algorithm, state: State) -> None:
         self._algorithm = algorithm

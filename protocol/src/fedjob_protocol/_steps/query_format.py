@@ -53,7 +53,7 @@ def decode_query(data: bytes) -> tuple[Posed, Query | None]:
         raise ValueError("its length is not that of its arrays")
     arrays = {}
     for name, shape in posed.arrays.items():
-        arrays[name] = np.frombuffer(data, "<f8", math.prod(shape), offset).reshape(shape)
+        arrays[name] = np.frombuffer(data, "<f8", count=math.prod(shape), offset=offset).reshape(shape)
         offset += arrays[name].nbytes
     if posed.shape is None:
         return posed, None

@@ -3,7 +3,7 @@
 Both create a `RoundStep` from the committed state. A site calls `answer` for the tensors to upload. The aggregator
 calls `finish` with their totals, and commits the result. If the algorithm has *queries*, questions within the round,
 then `next_query` at the aggregator and `answer_query` at the sites alternate before that. The algorithm may be a
-user's, so all that it returns is checked.
+user's, so all that it returns is checked. Its *traits* are what it declares about itself, such as whether it trains.
 """
 
 from collections.abc import Iterator, Mapping
@@ -44,10 +44,13 @@ def wrap_errors(algorithm: object) -> Iterator[None]:
     except AlgorithmError:
         raise
     except (Exception, SystemExit) as error:
-        kind = type(algorithm.strategy if isinstance(algorithm, Averaging | RobustAveraging) else algorithm)
+        # The two averaging algorithms only wrap a strategy, which is the class to name.
+        culprit = algorithm.strategy if isinstance(algorithm, Averaging | RobustAveraging) else algorithm
+        kind = type(culprit)
         modules = [base.__module__ for base in kind.__mro__]
-        if isinstance(error, OSError | MemoryError | FedJobError) and not is_raised_by(error, modules):
-            raise  # the commit is tried again
+        may_be_transient = isinstance(error, OSError | MemoryError | FedJobError)
+        if may_be_transient and not is_raised_by(error, modules):
+            raise  # the engine has failed, as in reading a checkpoint, so the commit is tried again
         raise AlgorithmError(f"strategy {kind.__name__} raised {located(error, modules)}") from error
 
 
@@ -92,11 +95,11 @@ class RoundStep:
             return self._queries.advance(total)
 
     def answer_query(self, query: Query, site: Site) -> Sums:
-        """Return a site's integers, which may be the algorithm's own buffer. Its exceptions pass."""
+        """Return a site's integers, which may be the algorithm's own buffer. Its exceptions are not wrapped."""
         return checked_answer(query, self.algorithm.answer(self.state, query, site))
 
     def answer(self, site: Site) -> dict[str, Array]:
-        """Return the tensors that a site sends. Exceptions of the algorithm and of the trainer pass."""
+        """Return the tensors that a site sends. Exceptions of the algorithm and of the trainer are not wrapped."""
         self.algorithm.check_disclosure(self.state, site)
         return self.layout.pack(self.algorithm.contribute(self.state, site))
 
@@ -112,27 +115,31 @@ class RoundStep:
             model = Tensors.of(state.model)
             schema = grown(self._schema, model.schema) if self.algorithm.traits.grows_model else self._schema
             try:
-                if model.schema is not schema:
+                if model.schema is not schema:  # `as_delta` makes all types float32, so only names and shapes count
                     compare_schema(schema.as_delta(), model.schema.as_delta())
                 arrays, metadata = stored(self.algorithm.traits, state, self.counted, totals)
             except Refusal as refusal:
                 raise AlgorithmError(f"update returned other tensors than the model has: {refusal.detail}") from None
             return NextCheckpoint(
                 state=state,
-                model=self._rounded(model, schema, self.state.statistics),
-                arrays=self._rounded(arrays, arrays.schema, frozenset()),
+                model=self._rounded(model, schema, statistics=self.state.statistics),
+                arrays=self._rounded(arrays, arrays.schema, statistics=frozenset()),
                 metadata=metadata,
                 results=self._results(state),
             )
 
     def _rounded(self, values: Tensors, schema: TensorSchema, statistics: frozenset[str]) -> Tensors:
-        """Return tensors that round each block to its stored type when it is read, and refuse what is not finite."""
-        specs = {spec.name: spec for spec in schema.tensors}  # not from the result: that cycle would hold the model
+        """Return tensors that round each block to its stored type when it is read, and refuse what is not finite.
+
+        ``statistics`` names the tensors that are measured and not learned, such as BatchNorm's.
+        """
+        # The result has such a dict too. But if `read` used it, a reference cycle would keep the model in memory.
+        specs = {spec.name: spec for spec in schema.tensors}
 
         def read(name: str, begin: int, count: int) -> Array:
             with wrap_errors(self.algorithm):
                 block = values.read(name, begin, count)
-            if name in statistics and name.endswith(VARIANCES):  # the rounding of an update can exceed a tiny variance
+            if name in statistics and name.endswith(VARIANCES):  # rounding can take a tiny variance below zero
                 block = np.where(block < 0, 0, block)
             try:
                 return narrowed(specs[name], block)
@@ -153,7 +160,8 @@ class RoundStep:
         if traits.stops_itself and not is_complete:
             return ()
         has_report = type(self.algorithm).report is not Algorithm.report
-        if not (traits.trains or state.fit or has_report):
+        has_model_as_result = traits.trains or state.fit is not None  # `fit` describes a regression
+        if not (has_model_as_result or has_report):
             raise AlgorithmError("the analysis has no method report, so the job would have no result; add one")
         reported = self.algorithm.report(state.replace(arrays=Tensors.of(state.arrays)))
         results = _results_adapter().validate_python(reported)

@@ -29,9 +29,9 @@ def located(error: BaseException, modules: Iterable[str]) -> str:
     for frame, line in walk_tb(error.__traceback__):
         file = frame.f_code.co_filename
         package = _package(frame)
-        is_loose_file = package not in OUR_PACKAGES and not file.startswith(_LIBRARIES)
-        if package in user_packages or is_loose_file:
-            place = f" ({Path(file).name}, line {line})"
+        is_user_file = package not in OUR_PACKAGES and not file.startswith(_LIBRARIES)
+        if package in user_packages or is_user_file:
+            place = f" ({Path(file).name}, line {line})"  # the innermost frame wins
     text = str(error)
     if isinstance(error, ValidationError):
         first = error.errors()[0]
@@ -42,7 +42,10 @@ def located(error: BaseException, modules: Iterable[str]) -> str:
 
 
 def calling_place(skipped: str) -> str:
-    """Return the file and line at which the user's code, perhaps through a library, has called a module of ours."""
+    """Return the file and line at which the user's code, perhaps through a library, has called the module ``skipped``.
+
+    The result is empty if the engine itself has made the call.
+    """
     for frame, line in walk_stack(currentframe()):
         if frame.f_globals.get("__name__") in (__name__, skipped):
             continue
