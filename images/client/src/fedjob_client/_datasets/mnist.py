@@ -31,6 +31,7 @@ MAX_BYTES: Final = 2 << 30
 def mnist(config: DataConfig, *_: object) -> Source:
     """Return the data set ``mnist``."""
     folder = Path(config.path) if config.path else fetched("mnist")
+    # The files of the 10,000 held-out examples are called t10k.
     images = {part: _find(folder, f"{part}-images", "idx3") for part in ("train", "t10k")}
     labels = {part: _find(folder, f"{part}-labels", "idx1") for part in ("train", "t10k")}
     read_labels = cache(lambda part: read_idx(labels[part], dimensions=1))
@@ -50,7 +51,7 @@ def mnist(config: DataConfig, *_: object) -> Source:
 
 def _find(folder: Path, stem: str, kind: str) -> Path:
     """Return the file under one of its usual names."""
-    names = [f"{stem}{joint}{kind}-ubyte{end}" for joint in "-." for end in ("", ".gz")]
+    names = [f"{stem}{separator}{kind}-ubyte{suffix}" for separator in "-." for suffix in ("", ".gz")]
     for name in names:
         if (folder / name).is_file():
             return folder / name
@@ -63,7 +64,7 @@ def read_idx(path: Path, *, dimensions: int) -> Array:
         with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
             magic, *shape = struct.unpack(f">{1 + dimensions}I", file.read(4 + 4 * dimensions))
             size = math.prod(shape)
-            data = file.read(min(size, MAX_BYTES) + 1)
+            data = file.read(min(size, MAX_BYTES) + 1)  # one byte more shows that the file is too long
     except (OSError, EOFError, struct.error, zlib.error) as error:
         raise DataError(f"{path}: cannot be read: {error}; download the file again") from error
     expected = BYTES_MAGIC + dimensions

@@ -39,20 +39,25 @@ def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
     path = path_of(config)
     if not path.is_file():
         raise DataError(f"{path}: there is no such file")
-    labels = cache(lambda part: _targets(read_array(path, f"y_{part}"), f"{path}: array y_{part}", settings.classes))
+
+    @cache
+    def labels(part: str) -> Array:
+        return _targets(read_array(path, f"y_{part}"), f"{path}: array y_{part}", settings.classes)
 
     def read(part: str) -> Split:
         y = labels(part)
-        x = _features(read_array(path, f"x_{part}"), f"{path}: array x_{part}", is_class=y.dtype == np.int64)
+        has_classes = y.dtype == np.int64
+        x = _features(read_array(path, f"x_{part}"), f"{path}: array x_{part}", has_classes=has_classes)
         is_by_user = config.partition is not None and config.partition.scheme is PartitionScheme.BY_USER
         users = _users(path, f"{settings.user}_{part}", len(y)) if settings.user and is_by_user else None
-        return Split(x=x, y=y, image=_image(x), users=users)
+        return Split(x=x, y=y, image=_image_shape(x), users=users)
 
     def count_classes() -> int | None:
         if settings.classes is not None:
             return settings.classes  # an evaluator's file may have no training examples
         y = labels("train")
-        if y.dtype != np.int64:
+        is_regression = y.dtype != np.int64
+        if is_regression:
             return None
         with zipfile.ZipFile(path) as archive:  # a client needs no held-out examples if the evaluator has its own
             held_out = labels("test") if "y_test.npy" in archive.namelist() else y
@@ -69,7 +74,8 @@ def read_array(path: Path, name: str, *, allows_text: bool = False) -> Array:
         raise DataError(f"{path}: has no array {name}; write it with numpy.savez(path, {name}=…, …)") from None
     except Exception as error:  # damaged files raise exceptions of many types
         raise DataError(f"{path}: array {name} cannot be read: {error}") from error
-    if array.dtype.kind not in ("biufSU" if allows_text else "biuf"):
+    allowed_kinds = "biufSU" if allows_text else "biuf"  # NumPy's letters: booleans, integers, floats; bytes, strings
+    if array.dtype.kind not in allowed_kinds:
         raise DataError(f"{path}: array {name} has the type {array.dtype}, expected numbers")
     return array
 
@@ -89,32 +95,36 @@ def _users(path: Path, name: str, examples: int) -> Array:
     what = f"{path}: array {name}"
     if ids.shape not in ((examples,), (examples, 1)):
         raise DataError(f"{what} has shape {ids.shape}, expected one id for each of the {examples} examples")
-    values, places = np.unique(ids.ravel(), return_inverse=True)
-    texts = list(map(_id_text, values.tolist()))
-    if (is_gap := np.array([not text for text in texts], bool)[places]).any():
-        raise DataError(f"{what} has no id at position {is_gap.argmax()}; fill it in, or remove the example")
-    return np.asarray(keys_of(texts)[places])
+    distinct_ids, id_of_example = np.unique(ids.ravel(), return_inverse=True)
+    texts = list(map(_id_text, distinct_ids.tolist()))
+    lacks_id = np.array([not text for text in texts], bool)[id_of_example]
+    if lacks_id.any():
+        raise DataError(f"{what} has no id at position {lacks_id.argmax()}; fill it in, or remove the example")
+    hashes = keys_of(texts)
+    return np.asarray(hashes[id_of_example])
 
 
 def _id_text(value: float | str | bytes) -> str:
+    """Return one text for 7, 7.0 and b"7"; an empty one for NaN or infinity."""
     if isinstance(value, float):
         if not np.isfinite(value):
             return ""
         return str(int(value)) if value.is_integer() else str(value)
-    return (value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)).strip()
+    text = value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)
+    return text.strip()
 
 
-def _image(x: Array) -> Image | None:
+def _image_shape(x: Array) -> Image | None:
     """Return height, width and channels of examples with two or three axes of their own."""
     if x.ndim == 4:
         return (x.shape[1], x.shape[2], x.shape[3])
     return (x.shape[1], x.shape[2], 1) if x.ndim == 3 else None
 
 
-def _features(x: Array, what: str, *, is_class: bool) -> Array:
+def _features(x: Array, what: str, *, has_classes: bool) -> Array:
     if x.ndim < 1:
         raise DataError(f"{what} is a single number, expected an array with the examples on the first axis")
-    features = np.ascontiguousarray(x, dtype=np.float32 if is_class else np.float64)
+    features = np.ascontiguousarray(x, dtype=np.float32 if has_classes else np.float64)
     features = features.reshape(-1, 1) if features.ndim == 1 else features
     if not np.isfinite(features).all():
         raise DataError(f"{what} has values that are not finite")
@@ -122,6 +132,7 @@ def _features(x: Array, what: str, *, is_class: bool) -> Array:
 
 
 def _targets(y: Array, what: str, classes: int | None) -> Array:
+    """Return class labels as int64, or values to predict as float64. ``what`` names the array in errors."""
     if y.ndim == 2 and y.shape[1] == 1:
         y = y[:, 0]
     if y.ndim != 1:

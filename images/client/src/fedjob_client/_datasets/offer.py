@@ -59,12 +59,13 @@ class StrictTerms(Message):
         readable = offered_keys if wanted.only is None else wanted.only & offered_keys
         # Ignoring a column that `recode` renames is an error, which would confirm a guess at its name in the file.
         ignorable = offered_keys | self.withheld
+        offered_as_categories = self.categorical - wanted.numeric
         return replace(
             wanted,
             expected=wanted.expected | header_names,
             ignored=wanted.ignored & ignorable,
             only=readable,
-            categorical=wanted.categorical | (self.categorical - wanted.numeric),
+            categorical=wanted.categorical | offered_as_categories,
             groups=wanted.groups & offered_keys,
             offered=self.offered,
         )
@@ -89,14 +90,16 @@ class Offer(Message):
 
     def limited(self, wanted: Wanted) -> Wanted:
         """Restrict the reader's options, so that a job can neither make a row the header, nor use an identifier."""
+        # A released column may be used even if it looks like identifiers, dates or free text.
         released: set[str | int] = set(self.columns)
         if self.label_place is not None:
             released.add(self.label_place)
+        job_renames_columns = "columns" in self.chosen
         wanted = replace(
             wanted,
             expected=wanted.expected & self.columns,  # only the site's names help to find the header
             released=frozenset(released),
-            trusts_names="columns" not in self.chosen,
+            trusts_names=not job_renames_columns,
         )
         if self.strict is None:
             return wanted
@@ -110,11 +113,14 @@ class OfferedData(DataConfig):
 
 
 def offer_of(data: DataConfig) -> Offer | None:
-    """Return the terms of a member's file; ``None`` for data that the job's owner has."""
+    """Return the terms of a site's file; ``None`` for data that the job's owner has."""
     return data.offer if isinstance(data, OfferedData) else None
 
 
 def small_groups_rule(keys: Iterable[str], cell: int, unit: str) -> str:
-    """Return the reason to refuse columns with small groups. It names no value."""
+    """Return the reason to refuse columns with small groups. It names no value.
+
+    ``cell`` is the smallest group that the site allows, and ``unit`` the word for its members, such as "patients".
+    """
     problem = f"fewer than {cell} {unit} have some value of {shortened(sorted(keys), 5)}"
     return f"statistics.allowSmallGroups: {problem}, and the job could show these {unit}"

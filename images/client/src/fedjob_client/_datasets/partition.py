@@ -22,8 +22,10 @@ STREAM: Final = 0x706172
 WITHOUT_LABELS: Final = (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW, PartitionScheme.BY_USER)
 MAX_DRAWS: Final = 100
 HOPELESS: Final = 100
-"""With an alpha up to 1, the number of empty parts varies about as a Poisson count does, or less. So after a draw with
-this many, no other is tried: the chance to see both this many and none is below 1e-25."""
+"""A Dirichlet draw that leaves this many parts empty is not repeated, if alpha is at most 1.
+
+The number of empty parts then varies about as a Poisson count does, or less. So the chance that one draw has this many
+and another has none is below 1e-25."""
 
 _log = logging.getLogger(__name__)
 
@@ -33,7 +35,7 @@ class FewHeldOutError(DataError):
 
 
 class Parts:
-    """The rows of all parts, from the part of every example. Taking one costs no more than its size."""
+    """An index of the rows by their owner, so that looking up one part takes no pass over all examples."""
 
     def __init__(self, owner: Array, count: int) -> None:
         self._rows = np.argsort(owner, kind="stable")
@@ -84,9 +86,13 @@ def held_out_part(labels: Array, held_out: Array, config: PartitionConfig) -> Ar
 def held_out_owners(
     labels: Array, held_out: Array, config: PartitionConfig, users: tuple[Array | None, Array | None] = (None, None)
 ) -> Array:
-    """Return the part of every held-out example, as in `held_out_part`; ``users`` are those of both kinds."""
+    """Return the part of every held-out example, as in `held_out_part`.
+
+    ``users`` has the user of each training example, and that of each held-out one.
+    """
     if config.scheme is PartitionScheme.BY_USER:
-        return _with_their_users(_known(users[0]), _known(users[1]), config)
+        train_users, held_out_users = users
+        return _with_their_users(_required_users(train_users), _required_users(held_out_users), config)
     if len(held_out) < config.count:
         raise FewHeldOutError(
             f"partition: {len(held_out)} held-out examples cannot be divided among {config.count} clients; "
@@ -94,13 +100,20 @@ def held_out_owners(
         )
     owner = owners(labels, config)
     has_classes = labels.dtype.kind in "iu"
-    dealt = np.empty(len(held_out), dtype=np.int64)
-    for value in np.unique(held_out) if has_classes else [None]:
-        rows = np.flatnonzero(held_out == value) if has_classes else np.arange(len(held_out))
-        sizes = np.bincount(owner[labels == value] if has_classes else owner, minlength=config.count)
-        shares = sizes / sizes.sum() if sizes.sum() else np.full(config.count, 1 / config.count)
-        dealt[rows] = _deal(len(rows), shares)
-    return _filled(dealt, config.count)
+    if not has_classes:
+        return _filled(_deal_like(owner, len(held_out), config.count), config.count)
+    held_out_owner = np.empty(len(held_out), dtype=np.int64)
+    for label in np.unique(held_out):
+        rows = np.flatnonzero(held_out == label)
+        held_out_owner[rows] = _deal_like(owner[labels == label], len(rows), config.count)
+    return _filled(held_out_owner, config.count)
+
+
+def _deal_like(train_owner: Array, examples: int, count: int) -> Array:
+    """Return owners for some examples, in the proportions of ``train_owner``; in equal ones if that is empty."""
+    sizes = np.bincount(train_owner, minlength=count)
+    shares = sizes / sizes.sum() if sizes.sum() else np.full(count, 1 / count)
+    return _deal(examples, shares).astype(np.int64, copy=False)
 
 
 def owners(labels: Array, config: PartitionConfig, users: Array | None = None) -> Array:
@@ -116,16 +129,16 @@ def owners(labels: Array, config: PartitionConfig, users: Array | None = None) -
         case PartitionScheme.IID:
             return _iid(len(labels), count, generator)
         case PartitionScheme.DIRICHLET:
-            return _dirichlet(_classes(labels, config), config, generator)
+            return _dirichlet(_rows_by_class(labels, config), config, generator)
         case PartitionScheme.SHARDS:
             return _shards(labels, config, generator)
         case PartitionScheme.BY_LABEL:
-            return _by_label(_classes(labels, config), config, generator)
+            return _by_label(_rows_by_class(labels, config), config, generator)
         case PartitionScheme.QUANTITY_SKEW:
             return _dirichlet([np.arange(len(labels))], config, generator)
         case PartitionScheme.BY_USER:
-            ids, places = np.unique(_known(users), return_inverse=True)
-            return np.asarray(_user_owners(len(ids), config)[places])
+            ids, user_of_example = np.unique(_required_users(users), return_inverse=True)
+            return np.asarray(_user_owners(len(ids), config)[user_of_example])
         case _:
             assert_never(config.scheme)
 
@@ -149,14 +162,15 @@ def _dirichlet(classes: list[Array], config: PartitionConfig, generator: np.rand
         for rows in classes:
             proportions = generator.dirichlet(np.full(config.count, config.alpha))
             owner[generator.permutation(rows)] = _deal(len(rows), proportions)
-        empty = np.count_nonzero(np.bincount(owner, minlength=config.count) == 0)
-        if not empty or (empty >= HOPELESS and config.alpha <= 1):
+        empty_parts = np.count_nonzero(np.bincount(owner, minlength=config.count) == 0)
+        is_hopeless = empty_parts >= HOPELESS and config.alpha <= 1
+        if not empty_parts or is_hopeless:
             break
     return _repaired(owner, config)
 
 
 def _repaired(owner: Array, config: PartitionConfig) -> Array:
-    """Return `_filled`, and say how far that departs from the scheme."""
+    """Give each empty part one example, and log how many were moved."""
     filled = _filled(owner, config.count)
     if moved := np.count_nonzero(filled != owner):
         message = "partition: %s left %d of %d clients without an example; each gets one from the largest part"
@@ -172,6 +186,7 @@ def _filled(owner: Array, count: int) -> Array:
     filled = owner.copy()
     rows = np.argsort(owner, kind="stable")
     ends = np.cumsum(sizes)
+    # A sorted list is a heap. With negated sizes, its first entry is the largest part.
     donors = sorted((-size, part) for part, size in enumerate(sizes.tolist()) if size)
     for part in np.flatnonzero(sizes == 0):
         negated_size, largest = donors[0]
@@ -185,7 +200,8 @@ def _deal(examples: int, proportions: Array) -> Array:
     """Return the part of each example: consecutive runs whose lengths follow the proportions."""
     ends = np.floor(np.cumsum(proportions) * examples).astype(np.int64)
     ends[-1] = examples  # despite rounding
-    return np.repeat(np.arange(len(proportions)), np.diff(np.minimum(ends, examples), prepend=0))
+    lengths = np.diff(np.minimum(ends, examples), prepend=0)
+    return np.repeat(np.arange(len(proportions)), lengths)
 
 
 def _shards(labels: Array, config: PartitionConfig, generator: np.random.Generator) -> Array:
@@ -203,7 +219,8 @@ def _shards(labels: Array, config: PartitionConfig, generator: np.random.Generat
         )
     shard_owner = generator.permutation(shards) // config.shards_per_client
     owner = np.empty(len(labels), dtype=np.int64)
-    owner[np.argsort(labels, kind="stable")] = shard_owner[np.arange(len(labels)) * shards // len(labels)]
+    rows_by_label = np.argsort(labels, kind="stable")
+    owner[rows_by_label] = shard_owner[np.arange(len(labels)) * shards // len(labels)]
     return owner
 
 
@@ -212,12 +229,13 @@ def _by_label(classes: list[Array], config: PartitionConfig, generator: np.rando
     count = config.count
     owner = np.empty(sum(map(len, classes)), dtype=np.int64)
     for position, rows in enumerate(classes):
+        # With 3 classes and 7 clients, the clients 0, 3 and 6 share class 0 equally.
         sharers = np.arange(position % count, count, len(classes))
         owner[generator.permutation(rows)] = sharers[np.arange(len(rows)) * len(sharers) // len(rows)]
     return _repaired(owner, config)
 
 
-def _known(users: Array | None) -> Array:
+def _required_users(users: Array | None) -> Array:
     if users is None:
         raise DataError(
             "partition: ByUser needs the user of each example; name their column or array in data.parameters.user, "
@@ -237,18 +255,22 @@ def _user_owners(users: int, config: PartitionConfig) -> Array:
 
 
 def _with_their_users(train: Array, held_out: Array, config: PartitionConfig) -> Array:
-    """Return the part of each held-out example. Users without training examples go first to the parts with fewest."""
+    """Return the part of each held-out example: the one with its user's training examples.
+
+    Users without training examples are dealt out in turn, first to the parts with the fewest held-out examples.
+    """
     known = np.unique(train)
-    ids, places, sizes = np.unique(held_out, return_inverse=True, return_counts=True)
+    ids, user_of_example, sizes = np.unique(held_out, return_inverse=True, return_counts=True)
     is_known = np.isin(ids, known)
     owner = np.empty(len(ids), np.int64)
     owner[is_known] = _user_owners(len(known), config)[np.searchsorted(known, ids[is_known])]
-    by_need = np.argsort(np.bincount(owner[is_known], sizes[is_known], config.count), kind="stable")
-    owner[~is_known] = np.resize(by_need, np.count_nonzero(~is_known))
-    return np.asarray(owner[places])
+    part_sizes = np.bincount(owner[is_known], weights=sizes[is_known], minlength=config.count)
+    smallest_first = np.argsort(part_sizes, kind="stable")
+    owner[~is_known] = np.resize(smallest_first, np.count_nonzero(~is_known))
+    return np.asarray(owner[user_of_example])
 
 
-def _classes(labels: Array, config: PartitionConfig) -> list[Array]:
+def _rows_by_class(labels: Array, config: PartitionConfig) -> list[Array]:
     """Return the rows of each class, classes ascending."""
     if labels.dtype.kind not in "iu":
         raise DataError(f"partition: the scheme {config.scheme} needs class labels, the data set has values")

@@ -109,33 +109,41 @@ def fetch(name: str, folder: Path, *, base: str | None = None) -> list[Path]:
     """
     data = PUBLISHED[name]
     mirror = os.environ.get(MIRROR_VARIABLE)
-    root = (base or (f"{mirror.rstrip('/')}/{name}" if mirror else data.base)).rstrip("/")
+    if not base:
+        base = f"{mirror.rstrip('/')}/{name}" if mirror else data.base
+    root = base.rstrip("/")
     if not root.startswith(("http://", "https://")):
         raise DataError(f"{root}: the URL has to start with http:// or https://")
     return [folder / file.name for file in data.files if _fetch(root, folder, file)]
 
 
 def _fetch(root: str, folder: Path, file: File) -> bool:
-    """Make sure that a folder has a file, with pooch; return whether it was downloaded."""
+    """Make sure that a folder has a file; return whether it was downloaded. The library pooch verifies and retries."""
     import pooch  # noqa: PLC0415 - most clients download nothing
 
     part = folder / f"{file.name}.part"
 
     def download(url: str, temporary: str, _cache: object) -> None:
-        Path(temporary).unlink()  # other users could not read it, and each killed process would leave one behind
+        # Other users could not read pooch's temporary file, and each killed process would leave one behind.
+        Path(temporary).unlink()
         try:
             _download(url, part, file)
         except TRANSIENT as error:
             raise ValueError(one_line(error)) from error  # which pooch retries
         part.replace(temporary)
 
+    def was_downloaded(_path: str, action: str, _cache: object) -> bool:
+        return action != "fetch"  # pooch's word for a file that was there already
+
     pooch.get_logger().setLevel(logging.WARNING)
     cache = pooch.Pooch(folder, f"{root}/", {file.name: file.sha256}, retry_if_failed=TRIES - 1)
     try:
-        return bool(cache.fetch(file.name, lambda _path, action, _cache: action != "fetch", download))
+        return bool(cache.fetch(file.name, processor=was_downloaded, downloader=download))
     except ValueError as error:
-        if error.__cause__ is None:
-            raise DataError(f"{root}/{file.name} is not the published file: {str(error).partition('. ')[0]}") from error
+        has_wrong_digest = error.__cause__ is None  # the errors of `download` have a cause
+        if has_wrong_digest:
+            first_sentence, _, _ = str(error).partition(". ")
+            raise DataError(f"{root}/{file.name} is not the published file: {first_sentence}") from error
         hint = "if you have the files, set data.path to their folder"
         raise DataError(f"{root}/{file.name}: {error}; tried {TRIES} times; {hint}") from error
     finally:

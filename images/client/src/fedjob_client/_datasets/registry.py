@@ -2,7 +2,8 @@
 
 The steps are: look up ``data.name``, download object URLs, validate ``data.parameters``, and create the `Source` with
 all examples. Then apply ``maxTrainSamples`` and ``maxTestSamples``, and take this client's rows of ``data.partition``.
-An example's *owner* is the index of the client that gets it.
+An example's *owner* is the index of the client that gets it. A *host* is a process with many clients. `Results` is a
+cache: ``results.once(name, compute)`` computes a value at its first use. ``rows`` is a slice if it means all rows.
 """
 
 from dataclasses import replace
@@ -19,7 +20,7 @@ from fedjob_client._datasets.whole_groups import group_owners
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
 from fedjob_client.errors import DataError
 from fedjob_protocol._registry.builtin import DATA_SETS, implementation
-from fedjob_protocol.config import DataConfig, PartitionScheme, Role
+from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme, Role
 
 LIMIT_SEED: Final = 20_160_217
 """Seed of the choice of ``maxTrainSamples`` examples, which is the same in every job."""
@@ -43,16 +44,18 @@ def load_dataset(
     Raises:
         DataError: The data set is unknown, or its files cannot be used.
     """
-    if role is Role.SERVER:  # most model servers have no data
+    if role is Role.SERVER:  # most model servers have no data, so nothing is loaded until it is used
         load = cache(partial(load_dataset, config, seed=seed, role=Role.EVALUATOR))
         return Dataset(train=lambda: load().train, test=lambda: load().test, count_classes=lambda: load().num_classes)
     if shared is None:
         dataset = _own_part(_source(config, seed, index), config)
     else:
-        results = shared.of(config).once(("seed", seed), Results)
+        results = shared.of(config).once(("seed", seed), Results)  # one cache for each data set and seed
         source = results.once("source", partial(_source, config, seed, index))
-        is_own = source.depends_on_index
-        dataset = _own_part(_source(config, seed, index), config) if is_own else _shared_part(source, config, results)
+        if source.depends_on_index:  # each client generates other examples, so there is nothing to share
+            dataset = _own_part(_source(config, seed, index), config)
+        else:
+            dataset = _shared_part(source, config, results)
     if role is Role.TRAINER:
         dataset.train  # noqa: B018 - reports errors at the start
     elif len(dataset.test) == 0:
@@ -74,7 +77,7 @@ def _shared_part(source: Source, config: DataConfig, results: Results) -> Datase
 
     def copied(whole: Split, rows: Array | slice) -> Split:
         part = source.part(whole, rows)
-        if not isinstance(rows, slice):
+        if not isinstance(rows, slice):  # indexing with an array has copied them already
             return part
         x = part.x.copy(order="K") if np.may_share_memory(part.x, whole.x) else part.x
         return replace(part, x=x, y=part.y.copy())
@@ -87,38 +90,46 @@ def _shared_part(source: Source, config: DataConfig, results: Results) -> Datase
 
 
 def _training_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    """Return all training examples, and this client's rows among them."""
     whole = results.once("train", source.train)
-    scheme = config.partition
+    partition = config.partition
     rows = results.once("train rows", lambda: limited(len(whole), config.max_train_samples))
-    if scheme is None:
+    if partition is None:
         return whole, rows
 
     def divide() -> Parts:
-        if whole.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
-            return Parts(_patient_owners(source, config, results)[0], scheme.count)
-        return Parts(owners(whole.y[rows], scheme, whole.users_of(rows)), scheme.count)
+        if _divides_by_patient(whole, partition):
+            train_owners, _ = _patient_owners(source, config, results)
+            return Parts(train_owners, partition.count)
+        return Parts(owners(whole.y[rows], partition, whole.users_of(rows)), partition.count)
 
-    client_rows = results.once("train parts", divide).of(scheme)
+    client_rows = results.once("train parts", divide).of(partition)
     return whole, client_rows if isinstance(rows, slice) else rows[client_rows]
 
 
 def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    """Return all held-out examples, and this client's rows among them."""
     whole = results.once("test", source.test)
-    scheme = config.partition
+    partition = config.partition
     rows = results.once("test rows", lambda: limited(len(whole), config.max_test_samples))
-    if scheme is None:
+    if partition is None:
         return whole, rows
 
     def divide() -> Parts:
-        if whole.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
-            return Parts(_patient_owners(source, config, results)[1], scheme.count)
+        if _divides_by_patient(whole, partition):
+            _, test_owners = _patient_owners(source, config, results)
+            return Parts(test_owners, partition.count)
         train = results.once("train", source.train)
-        kept = limited(len(train), config.max_train_samples)
-        users = train.users_of(kept), whole.users_of(rows)
-        return Parts(held_out_owners(train.y[kept], whole.y[rows], scheme, users), scheme.count)
+        train_rows = limited(len(train), config.max_train_samples)
+        users = train.users_of(train_rows), whole.users_of(rows)
+        return Parts(held_out_owners(train.y[train_rows], whole.y[rows], partition, users), partition.count)
 
-    client_rows = results.once("test parts", divide).of(scheme)
+    client_rows = results.once("test parts", divide).of(partition)
     return whole, client_rows if isinstance(rows, slice) else rows[client_rows]
+
+
+def _divides_by_patient(examples: Split, partition: PartitionConfig) -> bool:
+    return examples.patients is not None and partition.scheme is not PartitionScheme.BY_USER
 
 
 def _patient_owners(source: Source, config: DataConfig, results: Results) -> tuple[Array, Array]:
@@ -148,18 +159,23 @@ def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
     source = _source(config, seed, index)
     train = source.train()
     rows = limited(len(train), config.max_train_samples)
-    if train.patients is not None and config.partition.scheme is not PartitionScheme.BY_USER:
-        return train.y[rows], source.count_classes(), _patient_owners(source, config, Results())[0]
-    return train.y[rows], source.count_classes(), owners(train.y[rows], config.partition, train.users_of(rows))
+    labels = train.y[rows]
+    classes = source.count_classes()
+    if _divides_by_patient(train, config.partition):
+        train_owners, _ = _patient_owners(source, config, Results())
+    else:
+        train_owners = owners(labels, config.partition, train.users_of(rows))
+    return labels, classes, train_owners
 
 
 def _source(config: DataConfig, seed: int, index: int) -> Source:
     if config.name not in DATA_SETS:
         raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
-    kind = DATA_SETS[config.name]
-    config = local_data(config)
-    parameters = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
-    source: Source = implementation(config.name)(config, parameters, seed, index)
+    parameters_type = DATA_SETS[config.name]
+    config = local_data(config)  # downloads any object URLs
+    parameters = read_parameters(parameters_type, config.parameters, where="data.parameters", error=DataError)
+    create_source = implementation(config.name)
+    source: Source = create_source(config, parameters, seed, index)
     return source
 
 

@@ -19,6 +19,7 @@ from fedjob_protocol._runtime.system import DETACHED, IS_UNIX
 
 PREFIX: Final = "fedjob-objects-"
 _REMOVER: Final = "import shutil, sys; sys.stdin.read(); shutil.rmtree(sys.argv[1], ignore_errors=True)"
+"""A program that removes a folder once its input is closed, which happens however this process ends."""
 
 
 class Scratch:
@@ -33,7 +34,7 @@ class Scratch:
         self.path = Path(tempfile.mkdtemp(prefix=PREFIX))
         self._lock = FileLock(self.path / "lock", thread_local=False)
         self._lock.acquire()
-        (self.path / "locked").touch()
+        (self.path / "locked").touch()  # from here on, a free lock means that this process is gone
         self._remover = subprocess.Popen(  # noqa: S603 - our own program
             [sys.executable, "-I", "-S", "-c", _REMOVER, self.path],
             stdin=subprocess.PIPE,
@@ -45,16 +46,17 @@ class Scratch:
 
     def _close(self) -> None:
         if not IS_UNIX:
-            self._lock.release()  # an open file cannot be removed
-        with suppress(subprocess.TimeoutExpired):  # a child of the trainer may hold the pipe
+            self._lock.release()  # Windows cannot remove an open file
+        with suppress(subprocess.TimeoutExpired):  # a child of the trainer may keep the remover's input open
             self._remover.communicate(timeout=1)
 
 
 def _remove_abandoned() -> None:
     for folder in Path(tempfile.gettempdir()).glob(f"{PREFIX}*"):
         with suppress(OSError):  # it is in use, or gone
+            # Windows has no user ids. Type checkers recognise it only by `sys.platform`.
             is_ours = sys.platform == "win32" or not IS_UNIX or folder.lstat().st_uid == os.getuid()
-            # Without the mark, its owner may be about to take the lock.
+            # Without the file "locked", the folder is new, and its owner may be about to take the lock.
             if is_ours and (folder / "locked").exists():
                 with FileLock(folder / "lock", blocking=False):
                     pass  # its owner is gone; Windows cannot remove a lock that is held

@@ -38,10 +38,11 @@ class SharedData:
 
     def of(self, config: DataConfig) -> Results:
         """Return the results for a data set, which are the same for all parts of its partition."""
-        scheme = config.partition and {**vars(config.partition), "index": None}
-        key = repr({**vars(config), "partition": scheme})
+        partition_without_index = {**vars(config.partition), "index": None} if config.partition else None
+        key = repr({**vars(config), "partition": partition_without_index})
         results = self._data_sets.pop(key, Results())
         self._data_sets[key] = results  # the one that was used last is at the end
         if len(self._data_sets) > MAX_DATA_SETS:
-            del self._data_sets[next(iter(self._data_sets))]
+            least_recent = next(iter(self._data_sets))
+            del self._data_sets[least_recent]
         return results

@@ -40,8 +40,8 @@ class GivenSplit:
     is_held_out: Array
     """True for all rows that are not trained on."""
     is_reserved: Array
-    """True for the test rows of a file that also has validation rows. A job chooses its best round by the held-out
-    rows, so it leaves these out."""
+    """True for the test rows of a file that also has validation rows. A job chooses its best round by the rows that
+    it evaluates on, so it does not use these at all, and they remain a fair final test."""
 
 
 def side_of(word: str) -> Side | None:
@@ -58,8 +58,9 @@ def is_split_column(name: str, cells: Iterable[str]) -> bool:
     """
     sides = {side_of(cell) for cell in set(cells) if cell.strip()}
     if _squeezed(name) in _SPLIT_NAMES:
-        return bool(sides - {None})
-    return None not in sides and Side.TRAINING in sides and len(sides) > 1
+        return any(side is not None for side in sides)
+    are_all_known = None not in sides
+    return are_all_known and Side.TRAINING in sides and len(sides) > 1
 
 
 def given_split(key: str, cells: Sequence[str], source: str, line_of: Callable[[int], int]) -> GivenSplit:
@@ -74,7 +75,8 @@ def given_split(key: str, cells: Sequence[str], source: str, line_of: Callable[[
         fault = "an unknown word" if cells[row].strip() else "a gap"
         remedy = "write train, validation or test, or map the values with data.parameters.recode"
         problem = f"{fault} in column {key!r} (data.parameters.split); {remedy}"
-        public = f"a row has {fault} in the column of data.parameters.split; {remedy}"  # a site may withhold it
+        # The message that may leave the site lacks the column's name, which the site may withhold.
+        public = f"a row has {fault} in the column of data.parameters.split; {remedy}"
         raise ColumnError(f"{source}: line {line_of(row)} has {problem}", public)
     is_held_out = np.array([sides[cell] is not Side.TRAINING for cell in cells], bool)
     is_test = np.array([sides[cell] is Side.TEST for cell in cells], bool)

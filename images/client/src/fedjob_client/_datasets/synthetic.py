@@ -29,6 +29,7 @@ MAX_ELEMENTS: Final = 1 << 28
 """Largest ``numSamples * features``: 2 GiB of float64."""
 TRAIN_STREAM: Final = 1
 TEST_STREAM: Final = 2
+"""The streams keep the random numbers of training and held-out examples apart."""
 
 Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
 Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
@@ -44,7 +45,7 @@ class SyntheticParameters(Message):
     @property
     def generated_bytes(self) -> int:
         """Size of all examples, which a site limits."""
-        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
+        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8  # features and y, in float64
 
 
 class LinearDataParameters(SyntheticParameters):
@@ -89,7 +90,8 @@ def linear_examples(settings: LinearDataParameters, count: int, generator: np.ra
 def logistic_examples(settings: LogisticDataParameters, count: int, generator: np.random.Generator) -> Split:
     """Return examples of two classes."""
     x = generator.uniform(-X_RANGE, X_RANGE, size=(count, settings.features))
-    probability = np.exp(-np.logaddexp(0.0, -(x.sum(axis=1) * settings.w + settings.b)))
+    logits = x.sum(axis=1) * settings.w + settings.b
+    probability = np.exp(-np.logaddexp(0.0, -logits))  # the sigmoid, without overflow
     return Split(x=x.astype(np.float32), y=(generator.random(count) < probability).astype(np.int64))
 
 
@@ -103,10 +105,11 @@ def _source(
 ) -> Source:
     if max(settings.num_samples, settings.num_test_samples) * settings.features > MAX_ELEMENTS:
         raise DataError(f"data.parameters: numSamples * features is more than {MAX_ELEMENTS}")
-    client_key = () if config.partition is not None else (index,)
+    has_own_examples = config.partition is None
+    client_key = (index,) if has_own_examples else ()
     return Source(
         train=lambda: make(settings.num_samples, random_generator(seed, TRAIN_STREAM, *client_key)),
         test=lambda: make(settings.num_test_samples, random_generator(seed, TEST_STREAM)),
         count_classes=lambda: num_classes,
-        depends_on_index=bool(client_key),
+        depends_on_index=has_own_examples,
     )

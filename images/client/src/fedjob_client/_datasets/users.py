@@ -17,8 +17,9 @@ SPLIT_SEED: Final = 0x757365
 
 
 def check_not_member(user: object, offer: Offer | None) -> None:
-    """Raise `SettingsError` at a site, where the column could be one that is withheld, and would select rows."""
-    if user is not None and offer is not None:
+    """Raise `SettingsError` if ``user`` is set at a real site, where a job could select rows by a withheld column."""
+    is_real_site = offer is not None  # an offer has the terms of a site's policy
+    if user is not None and is_real_site:
         raise SettingsError("data.parameters.user: is for simulations, not for a member's data; remove it")
 
 
@@ -27,24 +28,28 @@ def held_out_of_each(users: Array, share: float, units: Array | None = None) -> 
 
     Args:
         users: The user of each example.
-        share: Of each user's units, rounded.
-        units: Hashes; equal ones stay together, and the lowest are held out. By default each example is a unit, drawn
-            by its position among those of its user.
+        share: The share of each user's units to hold out, rounded to whole units.
+        units: A hash for each example. Those with equal hashes are a *unit*, which stays on one side, and the lowest
+            are held out. By default each example is a unit of its own, in a fixed random order.
     """
     if not share or not len(users):
         return np.zeros(len(users), bool)
     if units is None:
         units = np.empty(len(users), np.uint64)
         units[np.argsort(users, kind="stable")] = random_generator(SPLIT_SEED).permutation(len(users))
-    order = np.lexsort((units, users))
+    order = np.lexsort((units, users))  # by user, and within each by unit
     users = users[order]
     units = units[order]
     is_new_user = np.append(True, users[1:] != users[:-1])
     is_new_unit = is_new_user | np.append(True, units[1:] != units[:-1])
-    user = np.cumsum(is_new_user) - 1
-    unit = np.cumsum(is_new_unit) - 1
-    sizes = np.bincount(user[is_new_unit])
-    held = np.minimum(np.maximum(np.floor(sizes * share + 0.5), 1), sizes - 1)
+    user_number = np.cumsum(is_new_user) - 1
+    unit_number = np.cumsum(is_new_unit) - 1
+    first_unit_of_user = unit_number[is_new_user]
+    rank_within_user = unit_number - first_unit_of_user[user_number]
+
+    units_per_user = np.bincount(user_number[is_new_unit])
+    rounded_share = np.floor(units_per_user * share + 0.5)
+    held_out_per_user = np.minimum(np.maximum(rounded_share, 1), units_per_user - 1)
     is_held_out = np.empty(len(users), bool)
-    is_held_out[order] = unit - unit[is_new_user][user] < held[user]
+    is_held_out[order] = rank_within_user < held_out_per_user[user_number]
     return is_held_out

@@ -18,12 +18,16 @@ from fedjob_protocol.config import PartitionConfig
 
 
 def single_groups(keys: Array, labels: Iterable[str]) -> Array:
-    """Return a group of its own for each example, also for equal ones, whatever the order of the rows."""
+    """Return a group of its own for each example, whatever the order of the rows.
+
+    ``keys`` has a hash of each example. Duplicates are numbered, so that they get different groups too.
+    """
     seen = Counter[tuple[int, str]]()
 
     def numbered(example: tuple[int, str]) -> str:
         seen[example] += 1
-        return f"{example[0]} {seen[example]} {example[1]}"
+        key, label = example
+        return f"{key} {seen[example]} {label}"
 
     return keys_of(map(numbered, zip(keys.tolist(), labels, strict=True)))
 
@@ -31,12 +35,14 @@ def single_groups(keys: Array, labels: Iterable[str]) -> Array:
 def held_out(groups: Array, share: float) -> Array:
     """Return for each example whether it is held out: those of the groups with the lowest hashes.
 
-    Further examples move only the groups at the border. Of two or more groups, each side gets one.
+    If the file grows, only groups near the cut change sides. Of two or more groups, each side gets at least one.
     """
     ordered, sizes = np.unique(groups, return_counts=True)
     if not share or len(ordered) < 2:
         return np.zeros(len(groups), bool)
-    last = np.abs(np.cumsum(sizes)[:-1] - int(len(groups) * share + 1e-9)).argmin()
+    wanted_size = int(len(groups) * share + 1e-9)  # 100 * 0.29 is slightly below 29
+    possible_sizes = np.cumsum(sizes)[:-1]  # the last group always trains
+    last = np.abs(possible_sizes - wanted_size).argmin()
     return np.asarray(groups <= ordered[last])
 
 
@@ -45,7 +51,7 @@ def held_out_patients(patients: Array, share: float, source: str) -> Array:
     is_held_out = held_out(patients, share)
     if not is_held_out.any():
         problem = "all rows have the same patient, so none can be held out; correct data.parameters.group"
-        raise ColumnError(f"{source}: {problem}", problem)
+        raise ColumnError(f"{source}: {problem}", problem)  # only the second message may leave the site
     return is_held_out
 
 
@@ -58,21 +64,29 @@ def refuse_parted_patients(train: Array | None, test: Array | None, source: str,
 
 
 def group_owners(train: tuple[Array, Array], test: tuple[Array, Array], scheme: PartitionConfig) -> tuple[Array, Array]:
-    """Return the part of each training and held-out example, given their groups and labels.
+    """Return the client of each training and held-out example. ``train`` and ``test`` are groups and labels.
 
     A group counts as one example, with the label of its first.
     """
-    labels, place = _by_group(*train)
-    held_labels, held_place = _by_group(*test)
-    sides = (("to train on", len(labels), len(place)), ("that are held out", len(held_labels), len(held_place)))
-    for side, count, examples in sides:
-        if count < scheme.count and count < examples:
-            problem = f"{count} patients {side} cannot be divided among {scheme.count} clients"
-            raise DataError(f"partition: {problem}; use fewer clients, or another data.parameters.heldOut")
-    second = held_out_owners(labels, held_labels, scheme) if len(held_labels) else np.empty(0, np.int64)
-    return owners(labels, scheme)[place], second[held_place]
+    train_labels, train_group = _by_group(*train)
+    test_labels, test_group = _by_group(*test)
+    _check_enough_patients("to train on", patients=len(train_labels), examples=len(train_group), clients=scheme.count)
+    _check_enough_patients(
+        "that are held out", patients=len(test_labels), examples=len(test_group), clients=scheme.count
+    )
+    test_owners = held_out_owners(train_labels, test_labels, scheme) if len(test_labels) else np.empty(0, np.int64)
+    train_owners = owners(train_labels, scheme)
+    return train_owners[train_group], test_owners[test_group]
+
+
+def _check_enough_patients(side: str, *, patients: int, examples: int, clients: int) -> None:
+    has_repeats = patients < examples  # otherwise the partition's own error about examples fits
+    if patients < clients and has_repeats:
+        problem = f"{patients} patients {side} cannot be divided among {clients} clients"
+        raise DataError(f"partition: {problem}; use fewer clients, or another data.parameters.heldOut")
 
 
 def _by_group(groups: Array, labels: Array) -> tuple[Array, Array]:
-    _, first, place = np.unique(groups, return_index=True, return_inverse=True)
-    return labels[first], place
+    """Return the label of each group, and the number of each example's group."""
+    _, first_examples, group_of_example = np.unique(groups, return_index=True, return_inverse=True)
+    return labels[first_examples], group_of_example

@@ -3,12 +3,13 @@
 With differential privacy for records, each noisy step costs privacy, and a budget is the largest permitted epsilon.
 Costs add up as Rényi divergences of some *order*, and the total is converted to epsilon. A *ledger* is the file that
 lists the trainings so far. A training is written there before it uses an example, so a crash cannot make it free.
+A `Step` is a sampling rate with a noise multiplier, and mappings count the steps of each such kind.
 """
 
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,8 +27,8 @@ def job_epsilon(steps: Mapping[Step, int], delta: float) -> float:
     """Return the epsilon of some steps at the best order. That is valid since a job's steps are fixed in advance."""
     if len(steps) == 1:  # the usual case, and faster
         ((step, count),) = steps.items()
-        return accountant.spent(*step, count, delta)
-    return accountant.epsilon([_total(steps, order) for order in accountant.ORDERS], delta)
+        return accountant.spent(step.sampling_rate, step.noise_multiplier, count, delta)
+    return accountant.epsilon([_total_divergence(steps, order) for order in accountant.ORDERS], delta)
 
 
 def site_epsilon(ledger: Ledger, delta: float, more: Mapping[Step, int] | None = None) -> float:
@@ -39,20 +40,23 @@ def site_epsilon(ledger: Ledger, delta: float, more: Mapping[Step, int] | None =
     order = ledger.heading.order
     if order is None:
         raise LedgerError(f"privacy: {ledger.file.name} is the ledger of a job, not of a data set; restore that")
-    return accountant.epsilon_at(order, _total(sum(ledger.by_job.values(), Counter(more)), order), delta)
+    all_steps = sum(ledger.by_job.values(), start=Counter(more))
+    return accountant.epsilon_at(order, _total_divergence(all_steps, order), delta)
 
 
 def best_order(epsilon: float, delta: float) -> int | None:
     """Return the order at which a budget allows most Gaussian noise steps; ``None`` if no order allows any."""
-    # The cost of a step grows about in proportion to the order. A total of 0 is a special case of epsilon_at.
+    # Epsilon is the total divergence plus an offset that depends on the order, so the steps may spend
+    # epsilon - offset. The offset is epsilon_at(1) - 1, since epsilon_at treats a total of 0 specially. A step costs
+    # about in proportion to the order, so `room` is proportional to the number of steps that fit.
     room = {order: (epsilon + 1 - accountant.epsilon_at(order, 1.0, delta)) / order for order in accountant.ORDERS}
     order = max(room, key=room.__getitem__)
     return order if room[order] > 0 else None
 
 
-def _total(steps: Mapping[Step, int], order: int) -> float:
-    at = order - accountant.ORDERS[0]
-    return math.fsum(count * accountant.rdp(*step)[at] for step, count in steps.items())
+def _total_divergence(steps: Mapping[Step, int], order: int) -> float:
+    position = order - accountant.ORDERS[0]
+    return math.fsum(count * accountant.rdp(*step)[position] for step, count in steps.items())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +66,7 @@ class Receipt:
     spending: Spending
     """The job's epsilon, which the server is told."""
     proof: Proof
-    """The entry for the audit log. It has the site's epsilon, which tells about other jobs."""
+    """The entry for the site's audit log. It has the site's epsilon, which would tell the server of other jobs."""
 
 
 class Budget:
@@ -77,9 +81,10 @@ class Budget:
             raise LedgerError("privacy: the client has no state directory for its ledger; start it with --state-dir")
         self._config = config
         self._settings = settings
-        self._job = job_ledger(state, config.job_uid)
-        demand = record_demand(config)
+        self._job_ledger = job_ledger(state, config.job_uid)
+        demand = record_demand(config)  # the site's `require.recordPrivacy` for this data set, if it has one
         self._site = (data_ledger(state, demand.data), demand.rule) if demand else None
+        """The data set's ledger, and the rule with its budget."""
 
     def open(self, *, may_create: bool) -> None:
         """Check the ledgers. Only the job's may be created here.
@@ -88,9 +93,9 @@ class Budget:
             LedgerError: One of them cannot be used.
         """
         if may_create:
-            self._job.create()
+            self._job_ledger.create()
         with self._locked():
-            pass
+            pass  # locking reads and verifies them
 
     def charge(self, round_number: int, sampling_rate: float, steps: int) -> Receipt:
         """Write a training to the ledgers, before it starts.
@@ -100,33 +105,46 @@ class Budget:
             LedgerError: A ledger cannot be used.
         """
         step = Step(sampling_rate, self._settings.noise_multiplier)
-        more = Counter({step: steps} if steps else {})
+        new_steps = Counter({step: steps} if steps else {})
         with self._locked():
-            if more:
-                if problem := self._excess(more):
+            if new_steps:
+                if problem := self._excess(new_steps):
                     raise BudgetSpentError(problem)
-                who = {"job": self._config.job_uid, "client": self._config.index, "round": round_number}
-                charge = Charge.model_validate({"at": utc_now(), **who, **step._asdict(), "steps": steps})
+                charge = Charge(
+                    at=utc_now(),
+                    job=self._config.job_uid,
+                    client=self._config.index,
+                    round=round_number,
+                    sampling_rate=step.sampling_rate,
+                    noise_multiplier=step.noise_multiplier,
+                    steps=steps,
+                )
                 if self._site:  # first, so that a crash between the two never makes it miss a training
-                    self._site[0].append(charge)
-                self._job.append(charge)
-            epsilon = job_epsilon(self._job.by_client[self._config.index], self._settings.delta)
+                    site_ledger, _ = self._site
+                    site_ledger.append(charge)
+                self._job_ledger.append(charge)
+            epsilon = job_epsilon(self._job_ledger.by_client[self._config.index], self._settings.delta)
             proof: Proof = {"unit": self._settings.unit.value, "epsilon": epsilon, "delta": self._settings.delta}
             if self._site:
                 ledger, rule = self._site
                 proof |= {"site_epsilon": site_epsilon(ledger, rule.delta), "site_delta": rule.delta}
-            is_exhausted = bool(more) and self._excess(more) is not None
+            # The budget is exhausted if one more such training would exceed it.
+            is_exhausted = bool(new_steps) and self._excess(new_steps) is not None
         return Receipt(spending=Spending(epsilon=epsilon, is_exhausted=is_exhausted), proof=proof)
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        with self._site[0].locked() if self._site else nullcontext(), self._job.locked():
+        with ExitStack() as locks:
+            if self._site:
+                site_ledger, _ = self._site
+                locks.enter_context(site_ledger.locked())
+            locks.enter_context(self._job_ledger.locked())
             yield
 
-    def _excess(self, more: Counter[Step]) -> str | None:
-        """Return the budget that some further steps would exceed."""
+    def _excess(self, new_steps: Counter[Step]) -> str | None:
+        """Return the reason to refuse some further steps if they would exceed a budget."""
         most = self._settings.max_epsilon
-        epsilon = job_epsilon(self._job.by_client[self._config.index] + more, self._settings.delta)
+        epsilon = job_epsilon(self._job_ledger.by_client[self._config.index] + new_steps, self._settings.delta)
         if epsilon > most:
             return (
                 f"privacy.differential.maxEpsilon: this training would bring epsilon to {epsilon:.4g}, above {most:g}; "
@@ -134,7 +152,7 @@ class Budget:
             )
         if self._site:
             ledger, rule = self._site
-            if site_epsilon(ledger, rule.delta, more) > rule.epsilon:
+            if site_epsilon(ledger, rule.delta, new_steps) > rule.epsilon:
                 return (
                     f"require.recordPrivacy: this training would exceed the site's budget for {ledger.heading.name}; "
                     "use more noise, or ask the site"

@@ -1,4 +1,8 @@
-"""Warn that clipping can undo class weights. Whether it does depends on the examples, which are secret."""
+"""Warn that clipping can undo class weights, in a training with differential privacy for records.
+
+A weight enlarges the gradient of a rare class's example, and clipping cuts it back to ``clipNorm``. Whether that
+happens depends on the examples, which are secret, so the training loops warn whenever the weights differ.
+"""
 
 import logging
 from functools import lru_cache

@@ -1,4 +1,8 @@
-"""Bound a client's update for differential privacy with the unit Client. The aggregator adds the noise."""
+"""Bound a client's update for differential privacy with the unit Client, which hides each client's whole contribution.
+
+The client clips its update before the upload, and the aggregator adds the noise. An `EncodedUpdate` is the upload's
+bytes in blocks: a header, and then the values in float32.
+"""
 
 from dataclasses import replace
 
@@ -13,12 +17,13 @@ from fedjob_protocol.aggregator_api import TrainingReport
 
 def clipped(update: EncodedUpdate, clip_norm: float) -> EncodedUpdate:
     """Scale an update down to a norm, so that its size cannot get it refused."""
-    parts = [np.frombuffer(block, "<f4") for block in update.blocks[1:]]
-    factor, norm = clipping(parts, clip_norm)
-    if norm is None:
+    header, *value_blocks = update.blocks
+    parts = [np.frombuffer(block, "<f4") for block in value_blocks]
+    factor, excessive_norm = clipping(parts, clip_norm)
+    if excessive_norm is None:
         return update
     scaled = ((part.astype(np.float64) * factor).astype("<f4") for part in parts)
-    blocks = (update.blocks[0], *(part.view(np.uint8).data for part in scaled))
+    blocks = (header, *(part.view(np.uint8).data for part in scaled))
     return replace(update, blocks=blocks, digest=xxh3_of(blocks))
 
 

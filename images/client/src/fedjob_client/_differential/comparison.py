@@ -1,8 +1,11 @@
-"""Find the gradients by example whose mean is autograd's gradient of a batch, or refuse the trainer.
+"""Find a way to compute per-example gradients whose mean is the gradient of their batch, or refuse the trainer.
 
 Differential privacy for records clips each example's gradient, but a user's `TorchTrainer` defines only the loss of a
 batch. That may be a mean, a sum or a weighted mean. Before the first training, `GradientCheck.method` tries each
-reading on synthetic examples, and keeps the one that reproduces an ordinary backward pass.
+reading, an `Objective`, on synthetic examples, and keeps the one that reproduces an ordinary backward pass.
+
+A weighted mean, such as ``cross_entropy`` with class weights, divides by the mean weight of its targets: its
+*denominator*. ``attempt(f, x)`` returns ``f(x)``, or the exception that it raised.
 """
 
 import copy
@@ -55,7 +58,7 @@ class Method:
 
     reduction: Reduction = Reduction.MEAN
     growth: float = 0.0
-    """Rough share of the sums in an example's gradient."""
+    """Roughly the share of an example's gradient that grows with the batch size: 0 for a mean, 1 for a sum."""
     guesses: tuple[float, ...] = ()
     """The first guess of the mean target weight, for each weighted mean in the loss."""
     is_vectorized: bool = False
@@ -78,10 +81,13 @@ class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
         named = dict(kwargs or {})
-        name = func.overloadpacket.__name__.rstrip("_").removesuffix("_like")
+        name = func.overloadpacket.__name__.rstrip("_").removesuffix("_like")  # normal_ is normal, rand_like is rand
         if name == "native_dropout":
-            return args[0] / (1 - args[1]), torch.ones_like(args[0], dtype=torch.bool)
-        if torch.Tag.nondeterministic_seeded in func.tags:  # fused attention and recurrent layers
+            inputs, probability, *_ = args
+            return inputs / (1 - probability), torch.ones_like(inputs, dtype=torch.bool)  # a mask that keeps all
+        if (
+            torch.Tag.nondeterministic_seeded in func.tags
+        ):  # fused attention and recurrent layers have their own dropout
             names = [item.name for item in func._schema.arguments]  # noqa: SLF001 - PyTorch has no other way
             args = [0.0 if key in {"dropout", "dropout_p"} else item for key, item in zip(names, args, strict=False)]
         result = func(*args, **named)
@@ -90,9 +96,11 @@ class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         elif name in {"rand", "randn", "uniform", "normal", "exponential"}:
             result.fill_(0.5)
         elif name == "randint":
-            result.fill_([item for item in args if isinstance(item, int)][-1] - 1)
+            upper_bound = [item for item in args if isinstance(item, int)][-1]
+            result.fill_(upper_bound - 1)
         elif name == "rrelu_with_noise":
-            args[1].fill_(1)
+            random_slopes = args[1]
+            random_slopes.fill_(1)
             result.clamp_(min=0)
         if getattr(result, "dtype", None) in (torch.float16, torch.bfloat16):
             self.tolerance = HALF_TOLERANCE
@@ -105,12 +113,12 @@ class GradientCheck:
     def __init__(self, trainer: TorchTrainer, loader: Any) -> None:
         self._trainer = trainer
         self._loader = loader
-        self._mode = NoChance()
+        self._no_chance = NoChance()
         trainer.model.train()
         generator = torch.Generator().manual_seed(0)
-        for item in trainable(trainer):
-            if not item.any():  # a layer of zeros hides the gradients of those before it
-                item.data.add_(0.02 * torch.randn(item.shape, generator=generator).to(item))
+        for parameter in trainable(trainer):
+            if not parameter.any():  # a layer of zeros hides the gradients of those before it
+                parameter.data.add_(0.02 * torch.randn(parameter.shape, generator=generator).to(parameter))
 
     def method(self) -> Method:
         """Return the fastest method that is right.
@@ -120,19 +128,22 @@ class GradientCheck:
         """
         batches = self._batches()
         examples = batches[0].examples
+        # The first example must have the same gradient before and after a pass over the others.
         first = self.gradient(examples[:1])
         self.gradient(examples[1:])
-        if relative_error(self.gradient(examples[:1]), first) > self._mode.tolerance:
+        if relative_error(self.gradient(examples[:1]), first) > self._no_chance.tolerance:
             raise MismatchError(REMEMBERS)
         method = self._best(batches)
         objective = Objective(reduction=method.reduction, batch_size=len(examples), denominators=method.guesses)
         method = replace(method, examples=examples, growth=self._growth(objective, examples))
-        return replace(method, is_vectorized=attempt(self._can_vectorize, objective, examples) is True)
+        outcome = attempt(self._can_vectorize, objective, examples)
+        return replace(method, is_vectorized=outcome is True)  # an exception means no
 
     def gradient(self, examples: Sequence[Any], objective: Objective | None = None) -> Any:
         """Return autograd's gradient of a batch, by default of the trainer's own loss."""
-        with self._mode:
-            return single(self._trainer, objective or Objective(), self._collated(examples)).values[0]
+        with self._no_chance:
+            gradients = single(self._trainer, objective or Objective(), self._collated(examples))
+            return gradients.values[0]  # the batch is one row
 
     def _collated(self, examples: Sequence[Any]) -> Any:
         seed_everything(0)
@@ -143,15 +154,20 @@ class GradientCheck:
         errors = []
         for make in self._sources():
             batch = attempt(lambda source: self._observed(source()), make)
-            if not isinstance(batch, Exception):
-                return [batch, *(self._variants(batch.examples) if self._trainer.device.type == "cpu" else ())]
-            errors.append(batch)
+            if isinstance(batch, Exception):
+                errors.append(batch)
+            elif self._trainer.device.type == "cpu":
+                return [batch, *self._variants(batch.examples)]
+            else:  # a target out of range would make a GPU unusable for this process
+                return [batch]
         raise MismatchError(FAILS) from errors[-1]
 
     def _variants(self, examples: list[Any]) -> "Iterator[_ObservedBatch]":
+        """Yield the batch with other classes or padding as each example's last value, which is usually its target."""
         usual = self._targets(examples)
         for others in with_other_targets(examples):
-            if attempt(self._targets, others) == usual:  # the last value is no target, but a length or a mask
+            are_targets_unchanged = attempt(self._targets, others) == usual
+            if are_targets_unchanged:  # the last value is no target, but a length or a mask
                 return
             if isinstance(batch := attempt(self._observed, others), _ObservedBatch):
                 yield batch
@@ -161,6 +177,7 @@ class GradientCheck:
         return [fingerprint(item) for item in leaves(targets) if torch.is_tensor(item)]
 
     def _sources(self) -> Iterator[Callable[[], list[Any]]]:
+        """Yield functions that make up a batch: the trainer's own, or else ours, with ever fewer different values."""
         if declared := list(self._trainer.make_up_examples()):
             if len(declared) < 3:
                 raise MismatchError(
@@ -170,9 +187,11 @@ class GradientCheck:
             return
         template = self._template()
         # The default function stacks the examples, so their shapes are equal, and no secret.
-        for is_ragged in (False,) if self._loader.collate_fn is default_collate else (True, False):
-            # A wrong index would make a GPU unusable for this process.
-            for numbers in RANGES if self._trainer.device.type == "cpu" else (range(2),):
+        raggedness = (False,) if self._loader.collate_fn is default_collate else (True, False)
+        # A wrong index would make a GPU unusable for this process, so there integers are only 0 and 1.
+        integer_ranges = RANGES if self._trainer.device.type == "cpu" else (range(2),)
+        for is_ragged in raggedness:
+            for numbers in integer_ranges:
                 yield partial(Filler(numbers=numbers, is_ragged=is_ragged).examples, template)
 
     def _template(self) -> Any:
@@ -186,26 +205,31 @@ class GradientCheck:
         raise TrainerError("privacy.differential: no example of make_loader's data set can be read") from example
 
     def _observed(self, examples: list[Any]) -> "_ObservedBatch":
+        """Run a batch through the trainer, and note its gradient and the denominators in its loss."""
         with WeightedMeans() as means:
             gradient = self.gradient(examples)
         if not gradient.isfinite().all():
             raise FloatingPointError("the gradient is not finite")
-        self.gradient(examples[:1])
-        weights = [float(weight) or 1.0 for weight in means.weights]
-        return _ObservedBatch(examples, gradient, weights, tuple(map(first_guess, means.class_weights)))
+        self.gradient(examples[:1])  # a batch of one has to work too
+        weights = [float(weight) or 1.0 for weight in means.weights]  # 0, if all targets are ignored, cannot divide
+        guesses = tuple(map(first_guess, means.class_weights))
+        return _ObservedBatch(examples, gradient, weights, guesses)
 
     def _best(self, batches: "Sequence[_ObservedBatch]") -> Method:
+        """Try each reduction, with and without replacing the denominators; return the one with the least error."""
         best = Method()
-        least = math.inf
-        for reduction, guesses in product(Reduction, dict.fromkeys([batches[0].guesses, ()])):
+        least_error = math.inf
+        first_guesses = batches[0].guesses
+        guess_options = [first_guesses, ()] if first_guesses else [first_guesses]
+        for reduction, guesses in product(Reduction, guess_options):
             method = Method(reduction=reduction, guesses=guesses)
             error = max(self._error(method, batch) for batch in batches)
-            if error < least / 4:  # by more than rounding
+            if error < least_error / 4:  # a later method has to be better by more than rounding
                 best = method
-                least = error
-            if least <= EXACT:
+                least_error = error
+            if least_error <= EXACT:
                 break
-        if least > self._mode.tolerance:
+        if least_error > self._no_chance.tolerance:
             raise MismatchError(COUPLED)
         return best
 
@@ -216,11 +240,12 @@ class GradientCheck:
         total = torch.zeros_like(batch.gradient)
         for example in batch.examples:
             gradient = attempt(self.gradient, [example], objective)
-            if not isinstance(gradient, Exception) and gradient.isfinite().all():  # as in a training
+            if not isinstance(gradient, Exception) and gradient.isfinite().all():  # else 0, as in a training
                 total += gradient
         return relative_error(total / count, batch.gradient)
 
     def _growth(self, objective: Objective, examples: Sequence[Any]) -> float:
+        """Return `Method.growth`: how much a gradient changes from batch size 1 to 2, rounded to a power of 4."""
         if objective.reduction is Reduction.MEAN:
             return 0.0
         once, twice = (self.gradient(examples[1:2], replace(objective, batch_size=size)) for size in (1, 2))
@@ -228,13 +253,14 @@ class GradientCheck:
         return 4.0 ** round(math.log(share, 4)) if share else 1.0
 
     def _can_vectorize(self, objective: Objective, examples: Sequence[Any]) -> bool:
-        if len({layout(self._collated([example])) for example in examples}) > 1:  # vmap would get one at a time
+        have_different_shapes = len({layout(self._collated([example])) for example in examples}) > 1
+        if have_different_shapes:  # they cannot be stacked, so vmap would get one at a time
             return False
         pair = examples[1:3]
         expected = torch.stack([self.gradient([example], objective) for example in pair])
-        with self._mode:
+        with self._no_chance:
             actual = vectorized(self._trainer, objective, [self._collated([example]) for example in pair])
-        return relative_error(actual.values, expected) <= self._mode.tolerance
+        return relative_error(actual.values, expected) <= self._no_chance.tolerance
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,6 +276,6 @@ def relative_error(actual: Any, expected: Any) -> float:
     """Return the distance of two gradients, as a share of the second one."""
     if actual.shape != expected.shape:
         return math.inf
-    actual = actual.nan_to_num(0.0, 0.0, 0.0)
-    expected = expected.nan_to_num(0.0, 0.0, 0.0)
+    actual = actual.nan_to_num(nan=0.0, posinf=0.0, neginf=0.0)
+    expected = expected.nan_to_num(nan=0.0, posinf=0.0, neginf=0.0)
     return float((actual - expected).norm() / expected.norm().clamp(min=1e-30))

@@ -17,12 +17,12 @@ from typing_extensions import override
 from fedjob_client.trainer import Array
 
 SHARE: Final = 1 / 3
-"""Largest share of ``clipNorm`` for an example's weights. Squares add up, so its gradient keeps at least 94 %."""
+"""Largest share of ``clipNorm`` for an example's weights. Its gradient keeps at least sqrt(1 - 1/9), or 94 %."""
 STANDARD_ERRORS: Final = 2
 
 
 class WeightedMeans(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
-    """Notes the weighted means of a pass, and replaces as many denominators as it has."""
+    """Intercepts the two losses within ``with``. It notes their weights, and divides the nth by ``denominators[n]``."""
 
     def __init__(self, denominators: Sequence[float] = ()) -> None:
         super().__init__()
@@ -36,28 +36,39 @@ class WeightedMeans(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
         self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
         named = dict(kwargs or {})
-        if (func is not cross_entropy and func is not nll_loss) or not _is_weighted_mean(args[1], named):
+        is_class_loss = func is cross_entropy or func is nll_loss  # both take (scores, targets)
+        if not is_class_loss or not _is_weighted_mean(targets=args[1], named=named):
             return func(*args, **named)
         targets = args[1].long()
         class_weights = named["weight"]
         position = len(self.weights)
-        counts = targets != named["ignore_index"]
-        largest = 1.0 if class_weights is None else class_weights.max()
-        weights = counts if class_weights is None else counts * class_weights[targets * counts] / largest
+        is_counted = targets != named["ignore_index"]
+        if class_weights is None:
+            largest = 1.0
+            weights = is_counted
+        else:
+            largest = class_weights.max()
+            valid_targets = targets * is_counted  # an ignored target, such as -100, is no index
+            weights = is_counted * class_weights[valid_targets] / largest
         self.weights.append(weights.float().mean())
         self.class_weights.append(class_weights)
         if position >= len(self._denominators):
             return func(*args, **named)
-        return func(*args, **named | {"reduction": "none"}).mean() / (largest * self._denominators[position])
+        losses = func(*args, **named | {"reduction": "none"})
+        return losses.mean() / (largest * self._denominators[position])
 
 
 def _is_weighted_mean(targets: Any, named: Mapping[str, Any]) -> bool:
+    """Return whether a loss divides by its targets' weights. With probabilities as targets, it does not."""
     has_old_options = named.get("size_average") is not None or named.get("reduce") is not None
     return named["reduction"] == "mean" and not has_old_options and not targets.is_floating_point()
 
 
 def first_guess(class_weights: Any) -> float:
-    """Return the mean weight if the weights balance the classes, which is their harmonic mean."""
+    """Return the examples' mean weight, assuming that the weights balance the classes.
+
+    A class's frequency is then proportional to 1 / weight, so the result is the harmonic mean of the weights.
+    """
     if class_weights is None:
         return 1.0
     return float(1 / (class_weights.max() / class_weights[class_weights > 0]).mean())
@@ -72,7 +83,9 @@ class Denominators:
 
     def __init__(self, guesses: Sequence[float]) -> None:
         self._guesses = np.array(guesses, np.float64)
-        self._unit = np.maximum(self._guesses, 1 - self._guesses) * math.sqrt(len(guesses)) / SHARE
+        largest_deviation = np.maximum(self._guesses, 1 - self._guesses)
+        self._unit = largest_deviation * math.sqrt(len(guesses)) / SHARE
+        # The steps' measurements are averaged with the weights 1 / variance. The precision is the sum of those.
         self._total = np.zeros(len(guesses))
         self._precision = 0.0
 
@@ -86,7 +99,7 @@ class Denominators:
         self._precision += 1 / variance
 
     def estimates(self) -> list[float]:
-        """Return the values nearest to the guesses that the measurements allow, so that noise hardly moves them."""
+        """Return the guesses, moved just into the measurements' confidence interval. Noise thus rarely moves them."""
         nearest = self._guesses
         if self._precision:
             measured = self._guesses + self._unit * self._total / self._precision

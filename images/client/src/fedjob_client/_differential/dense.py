@@ -24,7 +24,7 @@ from fedjob_client.trainer import Array, Params, TrainConfig, Update
 ROWS: Final = 2048
 """Examples that are computed at a time."""
 UNDERFLOW: Final = 1e-300
-"""Added to a squared error that may have been rounded to 0, since a huge input can make up for it."""
+"""Added to |d|², which may have been rounded to 0. With a huge input, the gradient would otherwise escape clipping."""
 
 
 class Layer(NamedTuple):
@@ -38,15 +38,17 @@ class Layer(NamedTuple):
 
 
 def _linear(model: LinearRegression, params: Params, x: Array, y: Array) -> Iterator[Layer]:
-    yield Layer("", x, 2 * (model.outputs(params, x) - y)[:, np.newaxis])
+    residuals = model.outputs(params, x) - y
+    yield Layer(suffix="", inputs=x, errors=2 * residuals[:, np.newaxis])
 
 
 def _logistic(model: LogisticRegression, params: Params, x: Array, y: Array) -> Iterator[Layer]:
-    yield Layer("", x, model.outputs(params, x)[:, 1:] - y[:, np.newaxis])
+    probability_of_one = model.outputs(params, x)[:, 1:]
+    yield Layer(suffix="", inputs=x, errors=probability_of_one - y[:, np.newaxis])
 
 
 def _softmax(model: SoftmaxRegression, params: Params, x: Array, y: Array) -> Iterator[Layer]:
-    yield Layer("", x, _class_errors(model.scores(params, x), y))
+    yield Layer(suffix="", inputs=x, errors=_class_errors(model.scores(params, x), y))
 
 
 def _mlp(model: Mlp, params: Params, x: Array, y: Array) -> Iterator[Layer]:
@@ -55,10 +57,11 @@ def _mlp(model: Mlp, params: Params, x: Array, y: Array) -> Iterator[Layer]:
     for number, inputs in reversed(list(enumerate(activations, start=1))):
         yield Layer(str(number), inputs, errors)
         if number > 1:
-            errors = errors @ params[f"w{number}"].T * (inputs > 0)
+            errors = errors @ params[f"w{number}"].T * (inputs > 0)  # back through the weights and the ReLU
 
 
 def _class_errors(scores: Array, y: Array) -> Array:
+    """Return the derivative of the cross-entropy by the scores: their softmax, minus 1 at the true class."""
     errors: Array = np.exp(scores - scores.max(axis=1, keepdims=True))
     errors /= errors.sum(axis=1, keepdims=True)
     errors[np.arange(len(y)), y] -= 1
@@ -76,30 +79,38 @@ LAYERS: Final[Mapping[str, Callable[[Any, Params, Array, Array], Iterator[Layer]
 
 def clipped_sum(name: str, model: Model, params: Params, x: Array, y: Array, weights: Array, limit: float) -> Array:
     """Return the sum of the examples' gradients, each weighted and then clipped, in the order of ``params``."""
-    _, exact = flat(params, np.dtype(np.float64))
+    # `flat` returns a copy as one vector, and views of it by name. So adding to `parts` fills `total`.
+    _, params_in_float64 = flat(params, np.dtype(np.float64))
     total, parts = flat(params, np.dtype(np.float64))
     total.fill(0)
     for begin in range(0, len(y), ROWS):
         rows = slice(begin, begin + ROWS)
-        unweighted = LAYERS[name](model, exact, x[rows].astype(np.float64), y[rows])
+        unweighted = LAYERS[name](model, params_in_float64, x[rows].astype(np.float64), y[rows])
         layers = [layer._replace(errors=layer.errors * weights[rows, np.newaxis]) for layer in unweighted]
         squares = [(_squares(layer.inputs) + 1) * (_squares(layer.errors) + UNDERFLOW) for layer in layers]
         factors = clipping_factors(np.sum(squares, axis=0), limit)[:, np.newaxis]
         for suffix, inputs, errors in layers:
-            scaled = np.where(factors > 0, errors * factors, 0)  # 0 times infinity is not 0
-            parts[f"w{suffix}"] += (np.where(factors > 0, inputs, 0).T @ scaled).reshape(parts[f"w{suffix}"].shape)
+            is_usable = factors > 0  # a gradient that is not finite has the factor 0, and 0 times infinity is NaN
+            scaled = np.where(is_usable, errors * factors, 0)
+            weight_gradient = np.where(is_usable, inputs, 0).T @ scaled
+            parts[f"w{suffix}"] += weight_gradient.reshape(parts[f"w{suffix}"].shape)
             parts[f"b{suffix}"] += scaled.sum(axis=0)
     return total
 
 
 def _squares(rows: Array) -> Array:
+    """Return the squared norm of each row."""
     return np.asarray(np.einsum("ij,ij->i", rows, rows))
 
 
 def train_dense(
     name: str, trainer: BuiltinTrainer, params: Params, config: TrainConfig, begin: Callable[[int], Mechanism]
 ) -> Update:
-    """Train a built-in model. ``begin`` charges it for a number of examples, once the settings are checked."""
+    """Train a built-in model with DP-SGD.
+
+    ``begin`` takes the number of examples, charges the privacy budget, and returns the mechanism that draws the
+    batches and adds the noise. It is called only once the settings are checked.
+    """
     model, examples, class_weights = trainer.problem(params)
     if class_weights and (not model.is_classifier or len(class_weights) != trainer.dataset.num_classes):
         raise UnsupportedError("data.parameters.classWeights: the model does not have one for each class")
@@ -113,7 +124,8 @@ def train_dense(
 
     ends = np.cumsum([array.size for array in params.values()])[:-1]
     with np.errstate(all="ignore"):
-        for gradient in begin(len(examples)).gradients(total):
+        mechanism = begin(len(examples))
+        for gradient in mechanism.gradients(total):
             for array, part in zip(descent.gradient.values(), np.split(gradient, ends), strict=True):
                 array[...] = part.reshape(array.shape)
             descent.step()

@@ -11,12 +11,12 @@ class UnsupportedError(RefusedError, SettingsError):
 
 
 class LedgerError(RefusedError):
-    """A ledger is missing, damaged or cannot be written."""
+    """A ledger, the file that records the privacy spent so far, is missing, damaged or cannot be written."""
 
     reason = Reason.DATA_ERROR
 
 
 class BudgetSpentError(RefusedError):
-    """A training would exceed a budget."""
+    """A training would bring epsilon above the limit of the job or of the site."""
 
     reason = Reason.PRIVACY_BUDGET_SPENT

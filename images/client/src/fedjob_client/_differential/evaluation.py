@@ -2,6 +2,7 @@
 
 In a job with differential privacy, each evaluation calls `check_evaluation` first. Exact metrics may leave a client
 only for held-out rows under the unit ``Record``, and at a site that demands such privacy only with its consent.
+The *unit* is what the noise hides: one row (``Record``), or all that a client has (``Client``).
 """
 
 from pathlib import Path
@@ -23,7 +24,7 @@ def check_evaluation(config: ClientConfig) -> None:
         raise RefusedError("privacy.differential: with unit Client, clients never evaluate; use an evaluator")
     if _tests_on_training_rows(config.data):
         raise RefusedError("privacy.differential: metrics of the training rows have no noise; hold some rows out")
-    demand = record_demand(config)
+    demand = record_demand(config)  # the site's `require.recordPrivacy` for this data set, if it has one
     if demand and Allowance.EXACT_EVALUATION not in demand.rule.allow:
         raise RefusedError(
             f"{RULE}: metrics of the held-out rows of {demand.data} have no noise; use an evaluator, or ask the site "
@@ -32,9 +33,9 @@ def check_evaluation(config: ClientConfig) -> None:
 
 
 def _tests_on_training_rows(data: DataConfig) -> bool:
-    parameters = data.parameters
+    parameters = data.parameters  # not validated yet, so a name may have either spelling
     test_path = parameters.get("testPath", parameters.get("test_path"))
     if test_path is not None:
         return data.path is not None and Path(str(test_path)).resolve() == Path(data.path).resolve()
-    held_out = parameters.get("heldOut", parameters.get("held_out", 1))
+    held_out = parameters.get("heldOut", parameters.get("held_out", 1))  # if it is absent, some rows are held out
     return data.name == TABLE and float(str(held_out)) == 0

@@ -41,10 +41,12 @@ def attempt(compute: Callable[..., Result], *arguments: object) -> Result | Exce
 def _is_of_machine(error: BaseException) -> bool:
     if isinstance(error, MemoryError | ConnectionError | TimeoutError | StoreUnreachableError | Cancelled):
         return True
-    if isinstance(error, FileNotFoundError):  # one file, or the whole volume?
+    if isinstance(error, FileNotFoundError):
+        # A missing file is one example's fault. If its folder is missing too, the volume is probably lost.
         return isinstance(error.filename, str | Path) and not Path(error.filename).parent.exists()
     if isinstance(error, OSError):
         return error.errno not in OF_CONTENT
-    if isinstance(error, ValueError | LookupError):  # their text may quote an example that mentions CUDA
+    if isinstance(error, ValueError | LookupError):  # they may quote an example, which could fool the tests below
         return False
-    return code_of(error) is not None or bool(NO_MEMORY.search(str(error)))
+    is_gpu_error = code_of(error) is not None
+    return is_gpu_error or bool(NO_MEMORY.search(str(error)))

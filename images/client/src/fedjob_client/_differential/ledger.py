@@ -81,10 +81,10 @@ class Ledger:
         self.heading = Heading(name=name)
         self.by_client: defaultdict[int, Counter[Step]] = defaultdict(Counter)
         self.by_job: defaultdict[str, Counter[Step]] = defaultdict(Counter)
-        self._known = bytearray()
-        self._lines = 0
-        self._checksum = b""
-        self._threads = threading.Lock()
+        self._verified_content = bytearray()
+        self._line_count = 0
+        self._last_checksum = b""
+        self._thread_lock = threading.Lock()
 
     def create(self, order: int | None = None) -> bool:
         """Create the file unless it exists; return whether it is new.
@@ -92,12 +92,12 @@ class Ledger:
         Raises:
             LedgerError: It cannot be written.
         """
-        with self._writing():
+        with self._as_ledger_errors():
             self.file.parent.mkdir(parents=True, exist_ok=True)
             with self._lock():
                 if self.file.exists():
                     return False
-                heading = _line(b"", Heading(name=self.heading.name, order=order))
+                heading = _line(previous=b"", entry=Heading(name=self.heading.name, order=order))
                 write_durably(self.file, [heading], temporary=self.file.with_suffix(".new"), mode=DEFAULT_MODE)
                 sync_folder(self.file.parent.parent)  # the folder of the ledgers may be new too
         return True
@@ -109,12 +109,12 @@ class Ledger:
         Raises:
             LedgerError: It is missing, damaged or cannot be written.
         """
-        with self._writing():
+        with self._as_ledger_errors():
             if not self.file.exists():
                 raise self._error(f"is missing; {self._remedy}")
             with self._lock():
-                with self.file.open("r+b") as stream:
-                    self._take(stream.read())
+                with self.file.open("r+b") as stream:  # for writing too, so that a read-only ledger fails here
+                    self._count_new_lines(stream.read())
                 yield
 
     def append(self, charge: Charge) -> None:
@@ -123,26 +123,27 @@ class Ledger:
         Raises:
             LedgerError: It cannot be written.
         """
-        line = _line(self._checksum, charge)
-        with self._writing(), self.file.open("ab", buffering=0) as stream:
+        line = _line(self._last_checksum, charge)
+        with self._as_ledger_errors(), self.file.open("ab", buffering=0) as stream:
             try:
                 rest = memoryview(line)
                 while rest:
-                    rest = rest[stream.write(rest) :]
+                    written = stream.write(rest)
+                    rest = rest[written:]
                 os.fsync(stream.fileno())
             except OSError:
                 with suppress(OSError):  # the training does not start, and half a line would refuse all later ones
-                    stream.truncate(len(self._known))
+                    stream.truncate(len(self._verified_content))
                 raise
-        self._count(line)
+        self._count_line(line)
 
     @contextmanager
     def _lock(self) -> Iterator[None]:
-        with self._threads, FileLock(self.file.with_suffix(".lock"), timeout=LOCK_SECONDS):
+        with self._thread_lock, FileLock(self.file.with_suffix(".lock"), timeout=LOCK_SECONDS):
             yield
 
     @contextmanager
-    def _writing(self) -> Iterator[None]:
+    def _as_ledger_errors(self) -> Iterator[None]:
         try:
             yield
         except TimeoutError as error:
@@ -150,21 +151,23 @@ class Ledger:
         except OSError as error:
             raise self._error(f"cannot be written: {error.strerror}; check its disk and permissions") from error
 
-    def _take(self, content: bytes) -> None:
-        """Count the new lines. A host charges thousands of clients, so it cannot parse all lines for each."""
-        if not content.startswith(self._known):
+    def _count_new_lines(self, content: bytes) -> None:
+        """Count the lines added since the last read. A process with thousands of clients cannot parse all for each."""
+        if not content.startswith(self._verified_content):
             raise self._error("has lost or changed lines since this client read it; restore it")
-        for line in content[len(self._known) :].splitlines(keepends=True):
-            self._count(line)
-        if not self._lines:
+        for line in content[len(self._verified_content) :].splitlines(keepends=True):
+            self._count_line(line)
+        if not self._line_count:
             raise self._damaged()
 
-    def _count(self, line: bytes) -> None:
+    def _count_line(self, line: bytes) -> None:
+        """Verify the next line, and add it to the totals."""
         checksum, _, text = line.removesuffix(b"\n").partition(b" ")
-        if not line.endswith(b"\n") or checksum != _checksum(self._checksum, text):
+        if not line.endswith(b"\n") or checksum != _checksum(self._last_checksum, text):
             raise self._damaged()
+        is_first_line = self._line_count == 0
         try:
-            entry = (Charge if self._lines else Heading).model_validate_json(text)
+            entry = Heading.model_validate_json(text) if is_first_line else Charge.model_validate_json(text)
         except ValidationError:
             raise self._damaged() from None
         if isinstance(entry, Charge):
@@ -174,12 +177,12 @@ class Ledger:
             self.heading = entry
         else:
             raise self._error(f"is not the one of {self.heading.name!r}; restore that")
-        self._known += line
-        self._lines = self._lines + 1
-        self._checksum = checksum
+        self._verified_content += line
+        self._line_count += 1
+        self._last_checksum = checksum
 
     def _damaged(self) -> LedgerError:
-        return self._error(f"is damaged in line {self._lines + 1}; restore a copy that has all of its trainings")
+        return self._error(f"is damaged in line {self._line_count + 1}; restore a copy that has all of its trainings")
 
     def _error(self, problem: str) -> LedgerError:
         return LedgerError(f"privacy: the ledger {FOLDER}/{self.file.name} in the client's state directory {problem}")

@@ -32,15 +32,21 @@ def clipping_factors(squared_norms: Array, limit: float) -> Array:
 
 
 def poisson_batch(examples: int, rate: float, source: SecretRandom) -> Array:
-    """Return rows that are each chosen with a probability. Drawing the gaps between them takes no time per row."""
+    """Return rows that are each chosen with the probability ``rate``.
+
+    The distances between chosen rows are geometric: floor(log(1 - u) / log(1 - rate)) + 1 for a uniform u. Drawing
+    these takes time in proportion to the batch, and not to the data set.
+    """
     if rate >= 1:
         return np.arange(examples)
     parts = []
-    last = -1.0
-    while last < examples:
-        gaps = np.floor(np.log1p(-source.uniform(math.ceil(examples * rate) + 16)) / math.log1p(-rate)) + 1
-        parts.append(last + np.cumsum(gaps))
-        last = parts[-1][-1]
+    last_row = -1.0
+    while last_row < examples:
+        uniform = source.uniform(math.ceil(examples * rate) + 16)  # a few more than the expected size of the batch
+        distances = np.floor(np.log1p(-uniform) / math.log1p(-rate)) + 1
+        chosen = last_row + np.cumsum(distances)
+        parts.append(chosen)
+        last_row = chosen[-1]
     rows = np.concatenate(parts)
     return rows[rows < examples].astype(np.int64)
 
@@ -57,9 +63,10 @@ class Mechanism:
         self.sampling_rate, self.steps = record_steps(examples, config.batch_size, config.epochs)
         self.clip_norm = settings.clip_norm
         self._source = SecretRandom()
-        # Adding n gradients in float64 is off by less than n² 2^-53 of their norm, with an example and without it.
-        most = min(examples, 2 * config.batch_size + 1000)  # a larger batch has a probability below 1e-140
-        self._limit = settings.clip_norm / (1 + most**2 * 2.0**-52)
+        # Rounding moves a float64 sum of n gradients by less than n² 2^-53 of their norm, both with an example and
+        # without it. So they are clipped a little lower, and the two sums still differ by at most clipNorm.
+        largest_batch = min(examples, 2 * config.batch_size + 1000)  # a larger one has a probability below 1e-140
+        self._limit = settings.clip_norm / (1 + largest_batch**2 * 2.0**-52)
 
     def gradients(self, clipped_sum: ClippedSum) -> Iterator[Array]:
         """Yield the noisy mean gradient of each step, and report the epochs without metrics."""
@@ -74,11 +81,15 @@ class Mechanism:
     def variance(self, bound: float) -> float:
         """Return the largest variance of a noisy mean of values up to ``bound``, both in units of ``clipNorm``."""
         size = min(self._config.batch_size, self._examples)
-        return (self._settings.noise_multiplier / size) ** 2 + (1 - self.sampling_rate) * bound**2 / size
+        from_noise = (self._settings.noise_multiplier / size) ** 2
+        from_sampling = (1 - self.sampling_rate) * bound**2 / size
+        return from_noise + from_sampling
 
     def _noisy_mean(self, total: Array) -> Array:
-        unit = math.ldexp(self._settings.clip_norm, -GRID_BITS)
-        sigma = self._settings.noise_multiplier * grid_sensitivity(1.0, GRID_BITS, total.size)
-        noisy = np.rint(total / unit).astype(np.int64) + discrete_gaussian(sigma, total.size, self._source)
-        # The true size of the batch is secret.
-        return np.asarray(noisy * (unit / min(self._config.batch_size, self._examples)))
+        grid_step = math.ldexp(self._settings.clip_norm, -GRID_BITS)
+        # The most that one example can move the rounded sum, in steps of the grid.
+        sensitivity = grid_sensitivity(1.0, GRID_BITS, total.size)
+        sigma = self._settings.noise_multiplier * sensitivity
+        noisy = np.rint(total / grid_step).astype(np.int64) + discrete_gaussian(sigma, total.size, self._source)
+        expected_size = min(self._config.batch_size, self._examples)  # the true size of the batch is secret
+        return np.asarray(noisy * (grid_step / expected_size))

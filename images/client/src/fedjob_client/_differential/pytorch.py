@@ -3,6 +3,10 @@
 `train_torch` replaces the trainer's own loop, and keeps its module, loss, data set and optimizer. The *mechanism* draws
 the batches and adds the noise; this module gives it the sum of the examples' clipped gradients. The *method* says how
 to compute those gradients, and was found by experiments on synthetic examples before the first training.
+
+A loss with class weights divides by the examples' mean weight, which is secret. So the method has a *guess* for each
+such *denominator*, and the examples' weights are appended to their gradients, to improve it under the same noise.
+``attempt(f, x)`` returns ``f(x)``, or the exception that an example has caused.
 """
 
 import copy
@@ -67,7 +71,8 @@ class Examples:
         self.count = 0
         if trainer.num_examples == 0:  # such a loader cannot be created
             return
-        self.loader = loader = trainer.make_loader("train", 1, torch.Generator())
+        loader = trainer.make_loader("train", 1, torch.Generator())  # only for its data set and collate_fn
+        self.loader = loader
         if not (
             isinstance(loader, DataLoader)
             and isinstance(loader.dataset, Sized)
@@ -82,7 +87,7 @@ class Examples:
 
     @contextmanager
     def hooked(self) -> Iterator[None]:
-        """Run a compiled module as plain Python for a while, so that we can take part in its passes."""
+        """Run a compiled module as plain Python for a while, so that its operations can be intercepted."""
         with torch.compiler.set_stance("force_eager"):
             yield
 
@@ -95,28 +100,33 @@ class Examples:
         return self.loader.collate_fn([self.loader.dataset[row]])
 
     def clipped_sum(self, rows: Array, limit: float) -> Array:
-        """Implement `fedjob_client._differential.mechanism.ClippedSum`. The examples' weights follow the gradient."""
+        """Return the sum of some examples' gradients, each clipped to ``limit``, followed by that of their weights."""
         total = np.zeros(self.size + len(self._method.guesses))
-        step = min(max(MAX_VALUES // self.size, 1), MAX_ROWS)
-        for begin in range(0, len(rows), step):
-            for values, weights in self._usable(rows[begin : begin + step].tolist()):
+        rows_at_once = min(max(MAX_VALUES // self.size, 1), MAX_ROWS)
+        for begin in range(0, len(rows), rows_at_once):
+            for values, weights in self._usable(rows[begin : begin + rows_at_once].tolist()):
                 encoded = self._denominators.encoded(weights.cpu().double().numpy())
                 squares = (torch.linalg.vector_norm(values, dim=1).cpu().numpy() / self._scale) ** 2
-                factors = clipping_factors(squares / (1 - (encoded**2).sum(axis=1)), limit) / self._scale
-                total[: self.size] += (values.new_tensor(factors) @ values.nan_to_num_(0.0, 0.0, 0.0)).cpu().numpy()
+                # The weights use up a part of the squared limit, and the gradient is clipped to the rest.
+                share_left = 1 - (encoded**2).sum(axis=1)
+                factors = clipping_factors(squares / share_left, limit) / self._scale
+                values.nan_to_num_(nan=0.0, posinf=0.0, neginf=0.0)  # their factor is 0, but 0 times NaN is NaN
+                total[: self.size] += (values.new_tensor(factors) @ values).cpu().numpy()
                 total[self.size :] += limit * encoded.sum(axis=0)
         return total
 
     def noisy_gradients(self, begin: Callable[[int], Mechanism]) -> Iterator[Array]:
-        """Charge a training, and yield the gradient of each step."""
+        """Charge a training to the privacy budget by calling ``begin``, and yield the gradient of each step."""
         self._check_machine()
-        least = min(self._method.guesses, default=1)
-        if least < 1:
-            warn_of_clipping(1 / least)
+        smallest_guess = min(self._method.guesses, default=1)
+        has_unequal_class_weights = smallest_guess < 1
+        if has_unequal_class_weights:
+            warn_of_clipping(1 / smallest_guess)
         mechanism = begin(self.count)
         for mean in mechanism.gradients(self.clipped_sum):
             self._check_machine()
-            self._denominators.add(mean[self.size :] / mechanism.clip_norm, mechanism.variance(SHARE))
+            mean_weights = mean[self.size :] / mechanism.clip_norm
+            self._denominators.add(mean_weights, mechanism.variance(SHARE))
             yield mean[: self.size] * self._scale
 
     @property
@@ -126,11 +136,15 @@ class Examples:
 
     @property
     def _scale(self) -> float:
-        """Factor that is applied after the noise, so that ``clipNorm`` limits one term of a sum."""
+        """From 1 for a loss that is a mean, to the batch size for a sum.
+
+        Gradients are divided by it before clipping, and multiplied after the noise, so that ``clipNorm`` limits one
+        term of a sum.
+        """
         return 1 + (self._batch_size - 1) * self._method.growth
 
     def _check_machine(self) -> None:
-        """Raise any error that a made-up example has too.
+        """Run a made-up example, so that an error that no real example has caused fails the training.
 
         It runs in every step. If it ran only after an error, its failure would tell that an example had one.
         """
@@ -138,17 +152,18 @@ class Examples:
             single(self._trainer, self._objective, self.loader.collate_fn(copy.deepcopy(examples)))
 
     def _usable(self, rows: Sequence[int]) -> Iterator[Gradients]:
-        """Yield the gradients of those examples that raise no error. A failed training would tell of the others."""
-        groups = defaultdict(list)
+        """Yield the gradients of the examples that raise no error. Failing would reveal that another is present."""
+        batches_by_shape = defaultdict(list)
         for batch in map(partial(attempt, self.batch), rows):
             if isinstance(batch, Exception):
                 self.has_failures = True
             else:
-                groups[layout(batch)].append(batch)
-        for batches in groups.values():
+                batches_by_shape[layout(batch)].append(batch)
+        for batches in batches_by_shape.values():
             yield from self._computed(self._objective, batches)
 
     def _computed(self, objective: Objective, batches: Sequence[Any]) -> Iterator[Gradients]:
+        """Yield the gradients with vmap; if that fails, of each half, down to single backward passes."""
         gradients = attempt(vectorized, self._trainer, objective, batches) if self._method.is_vectorized else None
         if isinstance(gradients, Gradients):
             yield gradients
@@ -191,13 +206,14 @@ def train_torch(
         sizes = [item.numel() for item in examples.parameters]
         with examples.hooked(), np.errstate(invalid="ignore", over="ignore"):
             for gradient in examples.noisy_gradients(begin):
-                for item, part in zip(examples.parameters, torch.from_numpy(gradient).split(sizes), strict=True):
-                    item.grad = part.reshape(item.shape).to(item)
+                for parameter, part in zip(examples.parameters, torch.from_numpy(gradient).split(sizes), strict=True):
+                    parameter.grad = part.reshape(parameter.shape).to(parameter)
                 optimizer.step()
         if examples.has_failures:
             _log.warning("round %d: examples that raised an error have counted as zero", config.round)
         check_unchanged(trainer, before)
         return examples.count, {}
 
-    mark_private("privacy.differential")  # with a known seed, one example would shift the dropout of all later ones
+    # Make the seeds secret. With a known seed, one example would shift the dropout of all later ones.
+    mark_private("privacy.differential")
     return trainer.train_with(fit, params, config)

@@ -2,6 +2,9 @@
 
 The experiments find common mistakes. They prove nothing: the trainer is the site's own code. They use made-up
 examples, since the server learns of a refusal.
+
+They run before the first training with differential privacy for records. Their result is a `Method`: the way to compute
+this trainer's per-example gradients. A *fingerprint* stands for the content of a tensor in comparisons.
 """
 
 import logging
@@ -50,21 +53,21 @@ def check_module(trainer: TorchTrainer) -> None:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Seen:
-    """What a new trainer makes of some data."""
+class _Observation:
+    """The initial model, first examples and gradient of a new trainer, to compare them across data sets."""
 
     tensors: dict[str, Fingerprint]
     rows: list[list[Fingerprint]]
     """The first examples of its loader."""
     gradient: Any
-    """Of a made-up batch that does not come from the data."""
+    """The gradient of a fixed made-up batch, which must not depend on the data set."""
 
-    def difference(self, other: "_Seen", changed_rows: int) -> str | None:
+    def difference(self, other: "_Observation", changed_rows: int) -> str | None:
         """Return what differs beyond the examples that were changed."""
         if self.tensors != other.tensors:
             return "its initial model depends on the examples, and gets no noise; use constants in make_model"
-        rows = sum(first != second for first, second in zip(self.rows, other.rows, strict=False))
-        if rows > changed_rows or relative_error(other.gradient, self.gradient) > SAME_SHAPE:
+        differing_rows = sum(first != second for first, second in zip(self.rows, other.rows, strict=False))
+        if differing_rows > changed_rows or relative_error(other.gradient, self.gradient) > SAME_SHAPE:
             remedy = "replace statistics of the data, such as means for scaling or class weights, by constants"
             return f"one example changes the gradients of others; {remedy}"
         return None
@@ -73,19 +76,24 @@ class _Seen:
 def check_independence(context: ClientContext, make: Callable[[ClientContext], TorchTrainer]) -> Method:
     """Experiment on new trainers, with other batches and other data; return the method that gives their gradient."""
     try:
-        # A GPU rounds more coarsely, and does not survive a made-up index that is out of range.
+        # The CPU comes first: a GPU rounds more coarsely, and does not survive a made-up index that is out of range.
         return _on_device(replace(context, device=Device.CPU), make)
     except (TrainerError, UnsupportedError) as error:
-        if error.__cause__ is None or choose_device(context.device)[0].type == "cpu":
+        trainer_has_raised = error.__cause__ is not None
+        if not trainer_has_raised:
             raise
-    with without_tf32():  # the trainer may name the GPU itself
+        device, _ = choose_device(context.device)
+        if device.type == "cpu":
+            raise
+    with without_tf32():  # a trainer that moves tensors to the GPU itself works only there
         return _on_device(context, make)
 
 
 def _on_device(context: ClientContext, make: Callable[[ClientContext], TorchTrainer]) -> Method:
     try:
-        with named("checking the gradients on the GPU"), reproducible(), isolated(context) as apart:
-            return _experiment(apart, make)
+        # `named` says in a GPU's error what was running; `isolated` keeps the experiments from the client's state.
+        with named("checking the gradients on the GPU"), reproducible(), isolated(context) as scratch_context:
+            return _experiment(scratch_context, make)
     except UnsupportedError as error:
         if error.__cause__:
             _log.warning("made-up examples failed with device %s", context.device.value, exc_info=error.__cause__)
@@ -95,8 +103,9 @@ def _on_device(context: ClientContext, make: Callable[[ClientContext], TorchTrai
     except Exception as error:
         raise TrainerError(f"computing the gradients of made-up examples failed: {one_line(error)}") from error
     finally:
+        # The experiments have set known seeds. Replace them with secret ones.
         mark_private("privacy.differential")
-        seed_training(context.seed)  # secret again
+        seed_training(context.seed)
 
 
 def _experiment(context: ClientContext, make: Callable[[ClientContext], TorchTrainer]) -> Method:
@@ -106,35 +115,42 @@ def _experiment(context: ClientContext, make: Callable[[ClientContext], TorchTra
     before = fixed_tensors(trainer.model)
     if not examples.count:
         return Method()
-    with examples.hooked():
+    with examples.hooked():  # without torch.compile
         try:
             method = GradientCheck(trainer, examples.loader).method()
         except MismatchError as error:
-            check_unchanged(trainer, before)
+            check_unchanged(trainer, before)  # a changed buffer is the more precise reason
             raise refusal(trainer, str(error)) from error.__cause__
         check_unchanged(trainer, before)
-        if made_up.dataset is not None and (problem := _dependence(made_up, make, method)):
+        uses_manifest_data = made_up.dataset is not None  # a trainer's own data cannot be varied
+        if uses_manifest_data and (problem := _dependence(made_up, make, method)):
             raise refusal(trainer, problem)
     _log.info("privacy: computing the gradients %s", "with vmap" if method.is_vectorized else "one example at a time")
     return method
 
 
 def _dependence(context: ClientContext, make: Callable[[ClientContext], TorchTrainer], method: Method) -> str | None:
-    """Return what changes with the data. One outlier is too little for a median, or for weights from many rows."""
-    seen = _observe(make(context), method)
+    """Return the reason to refuse a trainer in which changing some examples affects the model or other examples.
+
+    First one example becomes an outlier, and then two thirds, since a single one does not move a median.
+    """
+    original = _observe(make(context), method)
     for outliers in (1, len(context.load_data().train) * 2 // 3):
         other = _observe(make(with_made_up_data(context, outliers=outliers)), method)
-        if problem := seen.difference(other, outliers):
-            # A trainer with generators of its own differs from itself.
-            return None if seen.difference(_observe(make(context), method), 0) else problem
+        if problem := original.difference(other, outliers):
+            # A trainer with random generators of its own differs even on the same data, which proves nothing.
+            differs_from_itself = original.difference(_observe(make(context), method), changed_rows=0)
+            return None if differs_from_itself else problem
     return None
 
 
-def _observe(trainer: TorchTrainer, method: Method) -> _Seen:
+def _observe(trainer: TorchTrainer, method: Method) -> _Observation:
     tensors = {name: fingerprint(value) for name, value in tensors_of(trainer.model).items()}
     examples = Examples(trainer)
     rows = []
     for row in range(min(examples.count, PROBED)):
         seed_everything(0)
-        rows.append([fingerprint(item) for item in leaves(attempt(examples.batch, row)) if torch.is_tensor(item)])
-    return _Seen(tensors=tensors, rows=rows, gradient=GradientCheck(trainer, examples.loader).gradient(method.examples))
+        batch = attempt(examples.batch, row)  # or an exception, which has no tensors
+        rows.append([fingerprint(item) for item in leaves(batch) if torch.is_tensor(item)])
+    gradient = GradientCheck(trainer, examples.loader).gradient(method.examples)
+    return _Observation(tensors=tensors, rows=rows, gradient=gradient)

@@ -1,7 +1,8 @@
 """A trainer with differential privacy for records, and its updates.
 
 `NoisyTrainer` gives our DP-SGD loop the interface of a trainer, so that its result is checked and encoded like any
-other. The update carries a *proof*: the epsilon spent so far, for the site's audit log.
+other. The update carries a *proof*: the epsilon spent so far, for the site's audit log. A `Mechanism` draws the batches
+and the noise of one training, and so determines its cost.
 """
 
 from collections.abc import Callable
@@ -17,7 +18,7 @@ from fedjob_protocol._privacy.settings import Differential
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoisyUpdate(EncodedUpdate):
-    """An update that was charged to the ledgers."""
+    """An update whose training was charged to the privacy budgets."""
 
     proof: Proof
 
@@ -32,9 +33,10 @@ class NoisyTrainer:
     """Stands in for the ``train`` of a trainer."""
 
     loop: Loop
+    """Trains. It calls its last argument once it knows the number of examples, and gets the mechanism."""
     settings: Differential
     charge: Callable[[Mechanism], object]
-    """Called before an example is used."""
+    """Records the training's cost, or raises if that exceeds a budget. It is called before an example is used."""
     backend: str = "cpu"
 
     def train(self, params: Params, config: TrainConfig) -> Update:

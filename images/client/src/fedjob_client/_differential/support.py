@@ -31,12 +31,12 @@ Loop: TypeAlias = Callable[[Params, TrainConfig, Callable[[int], Mechanism]], Up
 """Trains with noise. It calls its last argument with the number of examples, before it uses one."""
 
 _methods: dict[int, Any] = {}
-"""Results of the checks, by the identity of a trainer."""
+"""By the ``id`` of a trainer that has passed the checks: the way to compute its per-example gradients."""
 
 
 def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
     """Raise `UnsupportedError` for a job that cannot have differential privacy, whatever the data."""
-    if config.traits.has_site_code:
+    if config.traits.has_site_code:  # the algorithm computes more at the sites than an update
         name = config.site_algorithm.name
         raise UnsupportedError(f"privacy.differential: {name} sends exact sums; use another strategy")
     has_classes = config.trainer is None and model_traits(config.model.name).outcome is Outcome.CLASSES
@@ -51,10 +51,10 @@ def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
     if unit is PrivacyUnit.RECORD and config.data.name == "csv" and parameters.get("group") is not None:
         remedy = "keep one row of each patient and remove it, or use Client"
         raise UnsupportedError(f"{RECORDS} single rows are protected, so data.parameters.group is refused; {remedy}")
-    is_fixed = parameters.get("classes") not in (None, "Auto") or (
-        config.data.name == TABLE and parameters.get("positive")
-    )
-    if has_classes and config.data.name in OWN_FILES and not is_fixed:
+    lists_classes = parameters.get("classes") not in (None, "Auto")
+    is_yes_or_no = config.data.name == TABLE and parameters.get("positive")
+    are_classes_given = lists_classes or is_yes_or_no
+    if has_classes and config.data.name in OWN_FILES and not are_classes_given:
         raise UnsupportedError("privacy.differential: the model would tell the labels; set data.parameters.classes")
     if "Balanced" in (parameters.get("classWeights"), parameters.get("class_weights")):
         raise UnsupportedError(
@@ -72,27 +72,31 @@ def _check_built_in(config: ClientConfig) -> None:
 
 
 def _torch_class(reference: str, path: str | None) -> Any:
-    kind: Any = load_trainer(reference, path)
-    if not (isinstance(kind, type) and is_torch_subclass(kind)):
+    """Load a user's trainer class; refuse it unless it is a `TorchTrainer` that keeps the standard loop."""
+    trainer_class: Any = load_trainer(reference, path)
+    if not (isinstance(trainer_class, type) and is_torch_subclass(trainer_class)):
         raise UnsupportedError(
             f"{RECORDS} {reference} is refused, because fedjob has to run the loop; use a built-in model, or a "
             "subclass of fedjob_client.torch.TorchTrainer"
         )
     base = torch_trainer_class()
     methods = ("fit", "train", "train_with", "init")
-    overridden = [name for name in methods if getattr(kind, name) is not getattr(base, name)]
-    if getattr(kind, "adds_proximal_term", False):
+    overridden = [name for name in methods if getattr(trainer_class, name) is not getattr(base, name)]
+    if getattr(trainer_class, "adds_proximal_term", False):
         overridden.append("adds_proximal_term")
     if overridden:
         names = " and ".join(overridden)
         raise UnsupportedError(
             f"{RECORDS} {reference} is refused, because fedjob has to run the loop; remove its {names}"
         )
-    return kind
+    return trainer_class
 
 
 def loop_for(config: ClientConfig, context: ClientContext, trainer: Trainer) -> Loop:
-    """Return the loop of a job that has passed `check_settings`. The trainer of a table has to be prepared.
+    """Return the loop of a job that has passed `check_settings`.
+
+    For a table, ``trainer`` is a wrapper. It must already have the sites' common encoding of the columns, the
+    *preparation*, from which it creates the actual trainer.
 
     Raises:
         UnsupportedError: The trainer's module or loader cannot be protected.
@@ -114,11 +118,13 @@ def _torch_loop(context: ClientContext, trainer: Any) -> Loop:
     if id(trainer) not in _methods:
         pytorch_checks.check_module(trainer)
         make: Any = partial(make_trainer, type(trainer))
-        # A client with few examples cannot run all experiments for the others of its host.
-        name = ("independence", min(trainer.num_examples or 0, pytorch_checks.PROBED + 1))
-        method = context.once(name, partial(pytorch_checks.check_independence, context, make))
-        if not method.examples and pytorch.Examples(trainer).count:
+        # The clients of one process share the result. One with very few examples cannot run all experiments, so its
+        # result serves only those with as many.
+        cache_key = ("independence", min(trainer.num_examples or 0, pytorch_checks.PROBED + 1))
+        method = context.once(cache_key, partial(pytorch_checks.check_independence, context, make))
+        loads_only_real_examples = not method.examples and pytorch.Examples(trainer).count
+        if loads_only_real_examples:
             raise pytorch.refusal(trainer, "make_loader selects examples by their values; select them in the file")
         _methods[id(trainer)] = method
-        finalize(trainer, _methods.pop, id(trainer), None)
+        finalize(trainer, _methods.pop, id(trainer), None)  # a later object may get the same id
     return partial(pytorch.train_torch, trainer, method=_methods[id(trainer)])

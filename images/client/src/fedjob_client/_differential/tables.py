@@ -1,7 +1,8 @@
 """Hold a model of tables to the columns and classes that the site has fixed.
 
-The server writes the preparation into the model. If it could name any class or column, the errors of the client would
-tell it which of them occur in the rows.
+The server writes the *preparation* into the model: the columns and classes, and their encoding. If it could name any
+class or column, the errors of the client would tell it which of them occur in the rows, which no noise hides. So a site
+that demands differential privacy for records lists them in its policy.
 """
 
 from fedjob_client._policy.records import record_demand
@@ -21,7 +22,8 @@ def check_preparation(config: ClientConfig, trainer: Trainer, preparation: Prepa
         return
     for feature in preparation.features:
         demand.check_column(feature.key, is_category=feature.levels is not None)
-    design = table.site.design
-    classes = design.classes if design.positive is None else (NO, YES)
+    design = table.site.design  # the data's parameters, as the site has admitted them
+    is_yes_or_no = design.positive is not None
+    classes = (NO, YES) if is_yes_or_no else design.classes
     if set(preparation.classes) != set(classes or ()):
         raise RefusedError(f"require.recordPrivacy: the model has other classes than the site lists for {demand.data}")

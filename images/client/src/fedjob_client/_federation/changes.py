@@ -1,7 +1,7 @@
 """Replace a site's key, and leave the federation: the work of ``fedjob-client rotate`` and ``leave``.
 
 The old key signs the new one, so the other sites need not confirm it again. Both commands store their intent before
-they tell the hub, and can be repeated after a crash.
+they tell the hub, and can be repeated after a crash. The *agent* is the site's running program.
 """
 
 from contextlib import suppress
@@ -27,24 +27,26 @@ async def rotate_key(folder: AgentFolder, *, is_forced: bool = False) -> str:
     async with open_link(folder) as link:
         await link.connect()  # finishes an earlier change that has reached the hub
         with folder.locked():
-            old = next(iter(site_key.candidates().values()))
+            old, *_ = site_key.candidates().values()  # the current key, and the successor of an interrupted change
             new = site_key.successor()
         statement = succession_statement(folder.hub.id, folder.site, old.public, new.public)
         change = Succession(old=old.public, new=new.public, signature=old.sign(statement), proof=new.sign(statement))
         folder.audit("federation", told={"event": "rotate", "old": old.public, "new": new.public})
         await link.send("PUT", routes.KEY_PATH, change)
         with folder.locked():
-            site_key.settle(new.public)
+            site_key.settle(new.public)  # the hub has the new key, so it replaces the old one on the disk
         with suppress(HubError):  # the agent fetches it too
             await fetch_keys(link)
     return new.public
 
 
 def _check_unused(folder: AgentFolder) -> None:
+    """Raise `SettingsError` if the policy or an unfinished job needs the current key."""
     if folder.policy().require.secure_aggregation is not None:
         remedy = "add --force, and then list the new key in the policies of all parties"
         raise SettingsError(f"{folder.policy_file} lists this key in require.secureAggregation.parties; {remedy}")
     public_keys = {*OwnKey(folder).candidates()}
+    # A job has this file, with the keys of its parties, from its start at the site until its end.
     for file in sorted(folder.jobs.glob(f"*/{MANDATE_FILE}")):
         mandate = read_record(file, Mandate)
         if mandate and mandate.rule and mandate.rule.parties.get(folder.site) in public_keys:
@@ -56,10 +58,10 @@ def _check_unused(folder: AgentFolder) -> None:
 
 async def leave_federation(folder: AgentFolder) -> None:
     """Stop the agent, and then tell the hub: withdrawing must not depend on it."""
-    folder.amend(has_left=True)
+    folder.amend(has_left=True)  # the agent watches for this
     folder.audit("federation", told={"event": "leave"})
     try:
-        with suppress(DismissedError):  # it knows already
+        with suppress(DismissedError):  # the hub has removed the site already
             async with open_link(folder) as link:
                 await link.send("DELETE", routes.POLL_PATH)
     except HubError as error:

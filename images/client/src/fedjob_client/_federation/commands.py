@@ -22,8 +22,8 @@ from fedjob_protocol._runtime.process import log_to_stderr
 from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.wire import printable
 
-_TYPED: Final = Parameter(allow_config=False)
-"""A forgotten environment variable must not stand for consent."""
+_NOT_FROM_ENV: Final = Parameter(allow_config=False)
+"""For options that have to be typed. A forgotten environment variable must not stand for consent."""
 
 
 def add_commands(app: App) -> None:
@@ -37,8 +37,8 @@ def join(
     /,
     *,
     draft: DraftOptions = DraftOptions(),  # noqa: B008 - frozen
-    yes: Annotated[bool, _TYPED] = False,
-    no_start: Annotated[bool, _TYPED] = False,
+    yes: Annotated[bool, _NOT_FROM_ENV] = False,
+    no_start: Annotated[bool, _NOT_FROM_ENV] = False,
     where: FolderOptions = FolderOptions(),
     options: AgentOptions = AgentOptions(),  # noqa: B008
 ) -> None:
@@ -64,22 +64,22 @@ def join(
 
     with _reporting(options.log_level):
         folder = where.find()
-        has_joined, published = join_federation(folder, invitation, draft, options, has_consent=yes)
+        has_used_invitation, published_offer = join_federation(folder, invitation, draft, options, has_consent=yes)
         if no_start:
             say(f"Start the agent with `{folder.command('join')}`, or see `{folder.command('service')}`.")
             return
         try:
             with folder.lock("agent").acquire(timeout=0):
-                asyncio.run(run_agent(folder, published))
-        except Timeout:
-            if not has_joined:
+                asyncio.run(run_agent(folder, published_offer))
+        except Timeout:  # another agent holds the lock
+            if not has_used_invitation:
                 raise SettingsError(f"an agent is already running for {folder.state_dir}; one is enough") from None
             say("The agent that is already running goes on with the new key.")
 
 
 def keys(
     *,
-    output: Annotated[Literal["text", "json"], Parameter(alias="-o"), _TYPED] = "text",
+    output: Annotated[Literal["text", "json"], Parameter(alias="-o"), _NOT_FROM_ENV] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
     """Show the sites of the federation, and a code to compare with them to verify the public keys.
@@ -100,10 +100,10 @@ def keys(
 
 
 def confirm(
-    code: Annotated[list[str], _TYPED],
+    code: Annotated[list[str], _NOT_FROM_ENV],
     /,
     *,
-    without_secure_aggregation: Annotated[bool, _TYPED] = False,
+    without_secure_aggregation: Annotated[bool, _NOT_FROM_ENV] = False,
     where: FolderOptions = FolderOptions(),
 ) -> None:
     """Trust the public keys of the federation's sites.
@@ -122,7 +122,7 @@ def confirm(
 
 
 def predict(
-    job: str, file: Path, /, *, alone: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()
+    job: str, file: Path, /, *, alone: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions = FolderOptions()
 ) -> None:
     """Apply the model of a complete job to new data, and print CSV. Nothing is sent.
 
@@ -146,12 +146,12 @@ def export(
     job: str,
     /,
     *,
-    file: Annotated[Path, _TYPED],
+    file: Annotated[Path, _NOT_FROM_ENV],
     kind: Annotated[
-        Literal["safetensors", "pretrained", "xgboost"], Parameter(name="--format"), _TYPED
+        Literal["safetensors", "pretrained", "xgboost"], Parameter(name="--format"), _NOT_FROM_ENV
     ] = "safetensors",
-    alone: Annotated[bool, _TYPED] = False,
-    force: Annotated[bool, _TYPED] = False,
+    alone: Annotated[bool, _NOT_FROM_ENV] = False,
+    force: Annotated[bool, _NOT_FROM_ENV] = False,
     where: FolderOptions = FolderOptions(),
 ) -> None:
     """Write this site's personal model of a job that has ended.
@@ -177,7 +177,7 @@ def compare(
     job: str,
     /,
     *,
-    output: Annotated[Literal["text", "json", "html"], Parameter(alias="-o"), _TYPED] = "text",
+    output: Annotated[Literal["text", "json", "html"], Parameter(alias="-o"), _NOT_FROM_ENV] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
     """Show whether federating has helped this site, in a job with secure aggregation and localBaseline.
@@ -202,7 +202,7 @@ def compare(
             sys.stdout.write(f"{text}\n")
 
 
-def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
+def rotate(*, force: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions = FolderOptions()) -> None:
     """Replace this site's key between jobs. For a lost or stolen key, join with a new invitation instead.
 
     Args:
@@ -216,7 +216,7 @@ def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = Fol
         say(f"The new key is {key}.", "The old key has signed it, so sites that have confirmed that one accept it.")
 
 
-def leave(*, yes: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
+def leave(*, yes: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions = FolderOptions()) -> None:
     """Leave the federation, and stop the site's agent and its jobs.
 
     Args:
@@ -228,7 +228,8 @@ def leave(*, yes: Annotated[bool, _TYPED] = False, where: FolderOptions = Folder
     with _reporting(), (folder := where.open()).locked("command"):
         name = folder.hub.federation
         question = f"Jobs that need this site will fail, and returning takes a new invitation. Leave {name}?"
-        require_consent(question, "--yes", is_given=yes or not os.isatty(0))
+        is_interactive = os.isatty(0)
+        require_consent(question, "--yes", is_given=yes or not is_interactive)
         asyncio.run(leave_federation(folder))
         say(f"{folder.site} has left the federation {name}. Audit log, ledgers and results stay in {folder.state_dir}.")
 

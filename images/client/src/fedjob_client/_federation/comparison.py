@@ -14,8 +14,10 @@ from fedjob_client.errors import SettingsError
 
 def comparison_of(folder: AgentFolder, job: str) -> Comparison:
     """Return the comparison of the job with a name, or with an id that begins so; in a federation or not."""
-    if not folder.enrolment_file.exists():
-        return Comparison.of(find(folder.state_dir, job).read())
+    is_in_federation = folder.enrolment_file.exists()
+    if not is_in_federation:
+        stored_rounds = find(folder.state_dir, job)
+        return Comparison.of(stored_rounds.read())
     record = JobStore(folder).find(job)
     if comparison := kept_comparison(folder, record):
         return comparison

@@ -1,8 +1,8 @@
 """Write the model of an ended job from a site's folder, for `fedjob-client export`.
 
 The site's *own* model is the job's final one with the layers that stayed at this site, or the one that it has trained
-alone. This module writes it as safetensors, and leaves other formats to the workload that has them. Nothing is sent,
-and no code of the job runs.
+alone. This module writes it as safetensors. Other formats belong to a *workload*, a built-in kind of job such as
+boosted trees. Nothing is sent, and no code of the job runs.
 """
 
 from pathlib import Path
@@ -23,10 +23,10 @@ def export_model(folder: AgentFolder, job: str, path: Path, *, kind: str, is_alo
 
 
 def _write_safetensors(folder: AgentFolder, job: str, path: Path, *, is_alone: bool, force: bool) -> list[str]:
-    received = received_by_site(folder, job)
+    received = received_by_site(folder, job)  # the job's final model, as the site has stored it
     check_target_file(received, path, force=force)
-    identity, blocks = received.own_model(is_alone=is_alone)
-    write_durably(path, blocks)
+    identity, content = received.own_model(is_alone=is_alone)
+    write_durably(path, content)
     return [f"The {identity.title} is in {path}."]
 
 

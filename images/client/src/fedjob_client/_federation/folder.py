@@ -1,7 +1,8 @@
 """The state folder of a site in a federation: where each file is, and how it is read, written and locked.
 
-The site's commands and its running agent are separate processes, and share nothing but these files. The *enrolment*
-has the site's name and its hub's identity. A *record* is any of the folder's JSON files.
+The site's commands and its *agent*, which polls the federation's *hub* for jobs, are separate processes, and share
+nothing but these files. The *enrolment* has the site's name and its hub's identity. A *record* is any of the folder's
+JSON files.
 """
 
 import json
@@ -71,6 +72,7 @@ class AgentFolder:
         self.jobs = self.path / "jobs"
         self.enrolment_file = self.path / "site.json"
         self.joining_file = self.path / "joining.json"
+        """Exists only while a ``join`` is unfinished."""
         self.keys_file = self.path / "keys.json"
 
     def enrolment(self) -> Enrolment:
@@ -120,7 +122,7 @@ class AgentFolder:
         return policy
 
     def key_record(self) -> KeyRecord:
-        """Read the lists of keys."""
+        """Read the stored lists of the sites' public keys."""
         return read_record(self.keys_file, KeyRecord) or KeyRecord()
 
     def trust(self) -> KeyTrust:
@@ -135,13 +137,15 @@ class AgentFolder:
 
     def results_folder(self, notice: JobNotice, run: int = 1) -> Path:
         """Return the folder for the model and the report of one run of a job, without creating it."""
-        name = re.sub(r"[^A-Za-z0-9]+", "-", notice.name)[:63].strip("-") or "job"
+        safe_name = re.sub(r"[^A-Za-z0-9]+", "-", notice.name)  # the hub chooses the name
+        name = safe_name[:63].strip("-") or "job"
         suffix = f"+{run}" if run > 1 else ""  # no name or id has a plus sign
         return self.state_dir / "results" / f"{name}-{notice.uid[:8]}{suffix}"
 
     def audit(self, task: TaskKind, **fields: Any) -> None:
         """Write a line of the audit log, with further fields of an `Entry`."""
-        fields = {"job": "-", "server": fields.get("server") or self.hub.url} | fields
+        server = fields.get("server") or self.hub.url  # a site that is still joining has no stored hub
+        fields = {"job": "-", "server": server} | fields
         file = self.state_dir / "audit.jsonl"
         with reporting_write_errors(file):
             AuditLog(file).write(Entry(at=utc_now(), task=task, **fields))
@@ -166,7 +170,8 @@ class AgentFolder:
         with reporting_write_errors(self.path):
             self.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.path.mkdir(mode=0o700, exist_ok=True)
-        if IS_UNIX and "SUDO_USER" in os.environ and (owner := self.path.stat().st_uid) != os.geteuid():
+        is_under_sudo = IS_UNIX and "SUDO_USER" in os.environ
+        if is_under_sudo and (owner := self.path.stat().st_uid) != os.geteuid():
             problem = f"{self.path} belongs to another user, whose agent could not read the changes"
             raise SettingsError(f"{problem}; run this with `sudo -u '#{owner}'`")
         return FileLock(self.path / f"{name}.lock")
@@ -177,7 +182,7 @@ class AgentFolder:
         lock = self.lock(name)
         with reporting_write_errors(self.path):
             try:
-                lock.acquire(LOCK_SECONDS)
+                lock.acquire(timeout=LOCK_SECONDS)
             except Timeout:
                 raise SettingsError(f"another command is changing {self.state_dir}; let it finish first") from None
         try:
@@ -190,7 +195,8 @@ def read_record(file: Path, kind: type[Record]) -> Record | None:
     """Read a file of the folder; return ``None`` if there is none."""
     try:
         content = retry_while_busy(file.read_bytes)
-        if (stored_format := json.loads(content).get("format", FORMAT)) != FORMAT:
+        stored_format = json.loads(content).get("format", FORMAT)
+        if stored_format != FORMAT:
             raise SettingsError(
                 f"{file} has format {quote(stored_format)}, but this version reads {FORMAT}; upgrade fedjob"
             )
@@ -199,7 +205,7 @@ def read_record(file: Path, kind: type[Record]) -> Record | None:
         return None
     except OSError as error:
         raise SettingsError(f"{file} cannot be read: {error.strerror}; run this as the user of the agent") from error
-    except (ValueError, AttributeError):
+    except (ValueError, AttributeError):  # the latter for JSON that is no object
         raise SettingsError(f"{file} is damaged; restore it, or delete it and join with a new invitation") from None
 
 

@@ -47,5 +47,6 @@ def fingerprint(invitation: Invitation) -> str:
 
 def _text(content: bytes) -> str:
     """Decode an invitation, and undo the line breaks and no-break spaces of a mail program. No value has them."""
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return re.sub("[\r\n]", "", content.decode("utf-16" if is_wide else "utf-8-sig")).replace("\xa0", " ")
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+    return re.sub("[\r\n]", "", text).replace("\N{NO-BREAK SPACE}", " ")

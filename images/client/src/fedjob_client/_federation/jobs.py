@@ -1,8 +1,12 @@
 """Turn the hub's notices of jobs into the site's decisions, and into the client processes that should run.
 
 The site's agent calls `SiteJobs.review` after each poll. A new decision goes into the audit log before the hub gets
-it. An approved, active job gets a *launch*: the options and the *mandate* for its *member*, the client process that
-serves only that job. `SiteJobs.tidy` deletes what ended jobs have left. Everything here blocks on files.
+it. An approved, active job gets a *launch*: all that is needed to start its *member*, the client process that serves
+only that job. That includes the *mandate*, which says what the site has approved, and the *pass*, its credential.
+`SiteJobs.tidy` deletes what ended jobs have left. Everything here blocks on files.
+
+The `Desk` stores the jobs and decides on them. The `StatusLog` logs a line only if it differs from the last on its
+topic, and its ``attempt`` logs an error instead of raising it.
 """
 
 import logging
@@ -30,7 +34,7 @@ from fedjob_protocol._runtime.process import utc_now
 
 ENDED: Final = frozenset({JobState.COMPLETE, JobState.FAILED})
 UNLISTED_TIME: Final = timedelta(days=90)
-"""A hub lists only the latest jobs, so one that it does not list may be paused for so long."""
+"""How long a job that the hub does not list may still be resumed. A hub lists only its latest jobs."""
 INVALID_POLICY: Final = "the site's policy is not valid; the log of its agent has the cause"
 
 
@@ -60,7 +64,7 @@ class SiteJobs:
             with self._status.attempt(f"job {job.name}"):
                 if job.state in ENDED:
                     self._review_ended(job, review)
-                elif not self._desk.lacks_analysis(job):
+                elif not self._desk.lacks_analysis(job):  # otherwise the agent has yet to fetch the job's settings
                     self._review_open(job, policy, trust, review)
         return review
 
@@ -73,15 +77,17 @@ class SiteJobs:
                 continue
             state = states.get(folder.name)
             if state in ENDED:
-                # A job that continues the volume of a failed one has to repeat the update of a sealed sum.
+                # A failed job may be continued. Its unfinished secure sum then needs the very same update again.
                 self._close(folder, keeps_update=state is JobState.FAILED)
             elif state is None:  # the hub does not list it
-                if folder.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp():
+                is_abandoned = folder.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp()
+                if is_abandoned:
                     self._close(folder, keeps_update=False)
-                if not any(folder.glob(f"{LOG_FILE}*")):
+                has_run = any(folder.glob(f"{LOG_FILE}*"))
+                if not has_run:
                     never_run.append(folder)
         never_run.sort(key=lambda path: path.stat().st_mtime)
-        for folder in never_run[:-MAX_JOBS]:
+        for folder in never_run[:-MAX_JOBS]:  # all but the newest
             if not self._desk.was_read(folder.name):
                 shutil.rmtree(folder)
 
@@ -102,17 +108,19 @@ class SiteJobs:
         level = logging.WARNING if decision.verdict is Verdict.REFUSED else logging.INFO
         self._status.tell(job.uid, f"job {job.name} {self._status_in_words(job, decision)}", level)
         if policy and mandate and job.member_pass and job.state is JobState.ACTIVE:
-            self._folder.check_room()  # each request to a member adds to the audit log
-            self._desk.started(job)
+            self._folder.check_room()  # on the disk, since each request to a member adds to the audit log
+            self._desk.started(job)  # from here on, the job's list of keys cannot change
             review.launches[job.uid] = self._launch(job, job.member_pass, mandate, policy)
 
     def _review_ended(self, job: JobNotice, review: JobsReview) -> None:
-        if job.uid in self._status:  # not for all old jobs at each start
+        was_logged = job.uid in self._status  # otherwise each start of the agent would log all old jobs
+        if was_logged:
             end = "is complete" if job.state is JobState.COMPLETE else "has failed"
             if job.state is JobState.FAILED and job.message:
                 end += f"; the hub says: {job.message}"
             self._status.tell(job.uid, f"job {job.name} {end}")
-        if (decision := self._desk.conclude(job)) is None:
+        decision = self._desk.conclude(job)
+        if decision is None:  # the site had not approved it
             return
         if decision.has_results or decision.verdict is Verdict.REFUSED:
             review.decisions[job.uid] = self._audited(job, decision)
@@ -122,7 +130,8 @@ class SiteJobs:
     def _audited(self, job: JobNotice, decision: Decision) -> Decision:
         """Write a decision to the audit log unless it repeats the last one, and return it."""
         file = self._folder.job_folder(job.uid) / DECISION_FILE
-        if not file.exists() or file.read_bytes().strip() != decision.model_dump_json(by_alias=True).encode():
+        is_repeat = file.exists() and file.read_bytes().strip() == decision.model_dump_json(by_alias=True).encode()
+        if not is_repeat:
             self._folder.check_room()
             refused = decision.message if decision.verdict is Verdict.REFUSED else None
             told = decision.model_dump(mode="json", by_alias=True)
@@ -161,6 +170,7 @@ class SiteJobs:
                 options += [option, str(value)]
         if enrolment.insecure:
             options.append("--insecure")
+        current_key, *_ = OwnKey(folder).candidates()
         return Launch(
             name=job.name,
             options=tuple(options),
@@ -168,7 +178,7 @@ class SiteJobs:
             member_pass=member_pass,
             mandate=mandate,
             policy=policy,
-            key=next(iter(OwnKey(folder).candidates())),
+            key=current_key,
         )
 
 

@@ -2,6 +2,9 @@
 
 The result is the site's *enrolment*: its name, the hub's identity, and the options that later starts keep. The key and
 the consent are stored before the hub hears of them, so a second try sends the same request.
+
+The site's *offer* is its entry in the federation's catalogue of data. An *adopted* key is one that the folder had
+before it joined, and keeps using. ``draft`` has the options from which a missing policy is written.
 """
 
 import asyncio
@@ -51,7 +54,9 @@ class _Joining(Answer):
 
     enrolment: Enrolment
     secret: str = Field(repr=False)
+    """The invitation's secret."""
     key: str = Field(repr=False)
+    """The site's private key."""
 
 
 def join_federation(
@@ -60,22 +65,23 @@ def join_federation(
     """Join unless that is done; return whether an invitation was used, and the offer that was published."""
     invitation = read_invitation(file) if file else None
     if invitation is None and not folder.joining_file.exists():
-        folder.enrolment()
+        folder.enrolment()  # raises if the site has not joined, before the lock would create a folder
     with folder.locked("command"):
         joining = read_record(folder.joining_file, _Joining)
         known = joining.enrolment if joining else read_record(folder.enrolment_file, Enrolment)
-        if invitation and (known is None or fingerprint(invitation) not in known.invitations):
+        used_invitations = known.invitations if known else ()
+        if invitation and fingerprint(invitation) not in used_invitations:
             joining = _begin(folder, invitation, joining, draft, options, has_consent=has_consent)
-        elif joining:
+        elif joining:  # an earlier try was interrupted
             enrolment = _with_options(folder, joining.enrolment, draft, options, has_consent=has_consent)
             joining = joining.model_copy(update={"enrolment": enrolment})
-        else:
+        else:  # the site has joined already
             check_membership(folder)
-            OwnKey(folder).candidates()
+            OwnKey(folder).candidates()  # raises if the key is missing or damaged
             _with_options(folder, folder.enrolment(), draft, options, has_consent=has_consent)
             folder.amend(**options.given())
             return False, None
-        # Made first, so that the catalogue is whole as soon as the last site has joined.
+        # The offer is made before joining, so that the catalogue is complete as soon as the last site has joined.
         policy = folder.policy(joining.enrolment)
         snapshot = take_snapshot(policy, folder.state_dir)
         write_record(folder.joining_file, joining)
@@ -90,11 +96,13 @@ def _with_options(
 ) -> Enrolment:
     """Check the options of a later start. Another policy than before needs consent."""
     enrolment = known.model_copy(update=options.given())
-    route_of(enrolment)
+    route_of(enrolment)  # raises for an invalid address or certificate
     file = folder.policy_file_of(enrolment)
-    if file.resolve() != folder.policy_file_of(known).resolve() or (draft.data and not file.exists()):
+    names_other_policy = file.resolve() != folder.policy_file_of(known).resolve()
+    has_draft_options = draft != DraftOptions()
+    if names_other_policy or (draft.data and not file.exists()):
         _agree(folder, enrolment, draft, "Use this policy?", has_consent=has_consent)
-    elif draft != DraftOptions():
+    elif has_draft_options:  # the existing policy has to agree with them
         check_options(draft, folder.policy(enrolment), file)
     return enrolment
 
@@ -111,7 +119,8 @@ def _begin(
     """Check an invitation and its hub, ask for consent, and choose the site's key. The hub learns nothing yet."""
     known = read_record(folder.enrolment_file, Enrolment)
     site_key = OwnKey(folder)
-    _check_invitation(folder, invitation, known or (unfinished.enrolment if unfinished else None))
+    pending = unfinished.enrolment if unfinished else None
+    _check_invitation(folder, invitation, known or pending)
     adopted = None if known else site_key.secret()
     if known is None and adopted is None and site_key.file.exists():
         raise SettingsError(f"{site_key.file} is damaged; restore it, or delete it to join with a new key")
@@ -141,8 +150,10 @@ def _check_invitation(folder: AgentFolder, invitation: Invitation, known: Enrolm
     hub = invitation.hub
     if known:
         # A hub that was set up anew has another id, but its old address.
-        is_same_hub = known.hub.id == hub.id or known.hub.url == hub.url or known.has_left
-        if (known.site, known.hub.federation) != (invitation.site, hub.federation) or not is_same_hub:
+        is_same_hub = known.hub.id == hub.id or known.hub.url == hub.url
+        may_use_hub = is_same_hub or known.has_left
+        has_same_names = known.site == invitation.site and known.hub.federation == hub.federation
+        if not (has_same_names and may_use_hub):
             raise SettingsError(
                 f"{folder.state_dir} belongs to the site {known.site} of {known.hub.federation} at {known.hub.url}, "
                 f"but the invitation is for {invitation.site} of {hub.federation} at {hub.url}; "
@@ -154,31 +165,34 @@ def _check_invitation(folder: AgentFolder, invitation: Invitation, known: Enrolm
 
 
 async def _verified(enrolment: Enrolment) -> Enrolment:
+    """Let the hub prove its key, and return the enrolment with the hub's newest identity."""
     async with open_session() as session:
-        return (await greet(session, enrolment))[0]
+        verified, _ = await greet(session, enrolment)
+        return verified
 
 
 def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, question: str, *, has_consent: bool) -> None:
     """Show what the policy offers, and ask; then store it if it is new."""
     file = folder.policy_file_of(enrolment)
-    text = None
+    drafted_text = None
     if file.exists():
         is_in_use = folder.enrolment_file.exists() and file == folder.policy_file
         if not is_in_use:
-            read_site(file)  # refuses a mistyped path
+            read_site(file)  # also checks that the policy's data files exist, and so refuses a mistyped path
         policy = folder.policy(enrolment)
         check_options(draft, policy, file)
         lines = consent_lines(policy, folder.state_dir)
     else:
         new = drafted(draft, enrolment.hub.federation, file)
-        text = new.text
+        drafted_text = new.text
         lines = new.consent
-    say("", *lines, "", f"The policy {'is' if text is None else 'will be'} in {file}. You can edit it at any time.")
+    verb = "is" if drafted_text is None else "will be"
+    say("", *lines, "", f"The policy {verb} in {file}. You can edit it at any time.")
     require_consent(question, "--yes", is_given=has_consent)
-    if text is not None:
+    if drafted_text is not None:
         if file.exists() or file.is_symlink():
             raise SettingsError(f"{file} exists, and is never overwritten; check it, and run this command again")
-        write_durably(file, [text.encode()])
+        write_durably(file, [drafted_text.encode()])
 
 
 async def _finish(folder: AgentFolder, joining: _Joining) -> None:
@@ -207,6 +221,7 @@ async def _finish(folder: AgentFolder, joining: _Joining) -> None:
 
 
 def _enrol(folder: AgentFolder, enrolment: Enrolment, key: str) -> None:
+    """Store key and enrolment. All lists of keys need a new confirmation; the last is kept only to show changes."""
     with folder.locked():
         previous = None
         with suppress(SettingsError):  # a new invitation is the remedy for a damaged list

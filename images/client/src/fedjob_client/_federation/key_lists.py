@@ -2,6 +2,9 @@
 
 Secure aggregation is safe only if all sites have the same list, and the hub that sends it is not trusted. So the sites'
 people compare its *code*, a short digest, by another way. A list that an honest hub cannot have sent raises an *alarm*.
+
+The site's `KeyRecord` has the newest list, the *accepted* ones, and any alarm. A list is accepted if a person has
+confirmed it, or if it differs from the last accepted one only by keys that their predecessors have signed.
 """
 
 import asyncio
@@ -36,7 +39,10 @@ _log = logging.getLogger("fedjob_client.agent")
 
 
 class _Invited(Answer):
+    """The sites that have yet to join, as the agent has last heard."""
+
     keys: str
+    """The digest of the list of keys at that time."""
     names: tuple[Label, ...]
 
 
@@ -63,18 +69,20 @@ async def fetch_keys(link: HubLink) -> KeyRecord:
     folder = link.folder
     site_key = OwnKey(link.folder)
     for _ in range(TRIES):
-        before = folder.key_record(), site_key.secret()
+        record_before = folder.key_record()
+        secret_before = site_key.secret()
         keys = parsed(KeyList, await link.send("GET", routes.KEYS_PATH))
         with folder.locked():
             # If another process was faster, an honest answer can look like a replay or a wrong key.
-            if before == (folder.key_record(), site_key.secret()):
-                return _store(folder, site_key, before[0], keys)
+            if (record_before, secret_before) == (folder.key_record(), site_key.secret()):
+                return _store(folder, site_key, record_before, keys)
     raise HubError("the list of keys keeps changing; try again")
 
 
 def _store(folder: AgentFolder, site_key: OwnKey, before: KeyRecord, keys: KeyList) -> KeyRecord:
     record = before.receiving(keys, hub=folder.hub.id, site=folder.site, own=site_key.candidates())
-    if record.accepted != before.accepted:
+    is_newly_accepted = record.accepted != before.accepted
+    if is_newly_accepted:
         changes = differences(before.accepted[-1].keys, keys)
         folder.check_room()
         folder.audit("federation", told={"event": "keys", "code": keys.code, "keys": keys.parties, "changes": changes})
@@ -82,7 +90,7 @@ def _store(folder: AgentFolder, site_key: OwnKey, before: KeyRecord, keys: KeyLi
     if record != before:
         write_record(folder.keys_file, record)
     if record.alarm is None:
-        site_key.settle(keys.parties[folder.site])
+        site_key.settle(keys.parties[folder.site])  # completes a change of this site's key, if the list has the new one
     elif before.alarm is None:
         folder.check_room()
         folder.audit("federation", told={"event": "alarm"}, refused=record.alarm)
@@ -90,7 +98,7 @@ def _store(folder: AgentFolder, site_key: OwnKey, before: KeyRecord, keys: KeyLi
 
 
 def keep_invited(folder: AgentFolder, notice: Notice) -> None:
-    """Store the invited sites for the commands. They cannot ask, since their poll would replace the agent."""
+    """Store the invited sites for the commands. If a command polled the hub, it would displace the running agent."""
     invited = _Invited(keys=notice.keys, names=notice.invited)
     file = folder.path / INVITED_FILE
     with suppress(SettingsError):  # a damaged copy is replaced
@@ -111,6 +119,9 @@ def newest_keys(folder: AgentFolder) -> tuple[KeyList, KeyReport]:
     if problem:
         _log.warning("using the stored list of keys, which may be out of date: %s", problem)
     heard = read_record(folder.path / INVITED_FILE, _Invited) or _Invited(keys="", names=())
+    # If the list has changed since the agent heard of them, those that it has by now have joined.
+    is_same_list = heard.keys == keys.digest
+    invited = tuple(name for name in heard.names if is_same_list or name not in keys.parties)
     return keys, KeyReport(
         code=keys.code,
         sites=tuple(keys.parties),
@@ -118,7 +129,7 @@ def newest_keys(folder: AgentFolder) -> tuple[KeyList, KeyReport]:
         site=folder.site,
         number=keys.number,
         keys=keys.parties,
-        invited=tuple(name for name in heard.names if heard.keys == keys.digest or name not in keys.parties),
+        invited=invited,
         confirmed=record.is_confirmed,
         changes=tuple(differences(record.previous, keys)) if record.previous else (),
         current=problem is None,
@@ -126,6 +137,7 @@ def newest_keys(folder: AgentFolder) -> tuple[KeyList, KeyReport]:
 
 
 async def _refresh(folder: AgentFolder) -> str | None:
+    """Fetch the hub's list; return the reason if that fails."""
     try:
         async with asyncio.timeout(ASK_SECONDS), open_link(folder) as link:
             await fetch_keys(link)
@@ -157,9 +169,9 @@ def confirm_keys(folder: AgentFolder, code: str, *, agrees_to_plain_sums: bool) 
     keys, report = newest_keys(folder)
     if not keys.has_code(code):
         raise SettingsError(_wrong_code(folder, keys, code))
-    is_short = len(keys.sites) < MIN_PARTIES
+    has_too_few_sites = len(keys.sites) < MIN_PARTIES
     previous = folder.key_record().previous
-    if agrees_to_plain_sums and not is_short:
+    if agrees_to_plain_sums and not has_too_few_sites:
         excess = f"--without-secure-aggregation is for fewer than {MIN_PARTIES} sites, but there are {len(keys.sites)}"
         raise SettingsError(
             f"{excess}; leave it out. {folder.policy_file} says whether this site demands secure aggregation"
@@ -172,7 +184,7 @@ def confirm_keys(folder: AgentFolder, code: str, *, agrees_to_plain_sums: bool) 
             "the sites that came or went, despite secure aggregation. Agree with them before a study is repeated.",
         )
     has_agreed = agrees_to_plain_sums or keys.digest in folder.trust().without_secure_sums
-    if is_short and folder.policy().require.federation_rule:
+    if has_too_few_sites and folder.policy().require.federation_rule:  # the policy demands secure aggregation
         say(
             f"Secure aggregation cannot hide fewer than {MIN_PARTIES} sites: each can subtract its part from the sum.",
             "Without them, the coordinator sees this site's own sums. A third site brings the demand back.",
@@ -186,9 +198,11 @@ def confirm_keys(folder: AgentFolder, code: str, *, agrees_to_plain_sums: bool) 
 def _accept(folder: AgentFolder, keys: KeyList, *, lacks_secure_sums: bool) -> None:
     with folder.locked():
         before = folder.key_record()
-        if (newest := before.trust.newest) is None or newest.digest != keys.digest:
+        newest = before.trust.newest
+        if newest is None or newest.digest != keys.digest:
             raise SettingsError(f"the list of keys has just changed; compare `{folder.command('keys')}` again")
-        if (record := before.accepting(keys, lacks_secure_sums=lacks_secure_sums)) != before:
+        record = before.accepting(keys, lacks_secure_sums=lacks_secure_sums)
+        if record != before:
             told = {"event": "confirm", "code": keys.code, "keys": keys.parties, "withoutSecureSums": lacks_secure_sums}
             folder.audit("federation", told=told)
             write_record(folder.keys_file, record)

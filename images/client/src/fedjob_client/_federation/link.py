@@ -9,7 +9,7 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Final, NamedTuple
 
 import aiohttp
 from pydantic import BaseModel
@@ -33,6 +33,7 @@ from fedjob_protocol._federation.site_api import Challenge, ChallengeRequest, Lo
 from fedjob_protocol._privacy.identities import IdentityKey, is_signed_by
 
 MAX_MOVES: Final = 5
+"""The most changes of the hub's identity that one greeting follows."""
 NOT_ACCEPTED: Final = frozenset({ErrorCode.BAD_TOKEN, ErrorCode.FORBIDDEN})
 
 _log = logging.getLogger("fedjob_client.agent")
@@ -40,6 +41,12 @@ _log = logging.getLogger("fedjob_client.agent")
 
 class DismissedError(ClientError):
     """The site has left or was removed, or another agent has taken over. Starting again does not help."""
+
+
+class _LoggedIn(NamedTuple):
+    enrolment: Enrolment
+    route: Route
+    credential: str
 
 
 async def greet(session: aiohttp.ClientSession, enrolment: Enrolment) -> tuple[Enrolment, str]:
@@ -51,13 +58,14 @@ async def greet(session: aiohttp.ClientSession, enrolment: Enrolment) -> tuple[E
         known = enrolment.hub
         asked = ChallengeRequest(nonce=secrets.token_hex(16))
         answer = parsed(Challenge, await request(session, route_of(enrolment), "POST", routes.CHALLENGE_PATH, asked))
-        hub = known.followed(answer.history)
+        hub = known.followed(answer.history)  # the newest identity that a chain of signatures leads to
         if not is_signed_by(hub.key, challenge_statement(hub.id, asked.nonce, answer.challenge), answer.signature):
             problem = f"{known.url} does not have the key of the hub of {known.federation}"
             raise HubError(f"{problem}; if the hub was set up anew or the invitation is damaged, ask for a new one")
         if hub == known:
             return enrolment, answer.challenge
-        if known.url.startswith("https://") and hub.url.startswith("http://") and not enrolment.insecure:
+        drops_encryption = known.url.startswith("https://") and hub.url.startswith("http://")
+        if drops_encryption and not enrolment.insecure:
             raise HubError(f"the hub has moved to {hub.url}, which has no encryption; `join --insecure` allows that")
         enrolment = enrolment.model_copy(update={"hub": hub})
     raise HubError("the hub keeps changing its identity; tell the coordinator")
@@ -78,7 +86,7 @@ class HubLink:
     def __init__(self, folder: AgentFolder, session: aiohttp.ClientSession) -> None:
         self.folder = folder
         self._session = session
-        self._login: tuple[Enrolment, Route, str] | None = None
+        self._login: _LoggedIn | None = None
         self._logging_in = asyncio.Lock()
 
     async def send(
@@ -90,20 +98,26 @@ class HubLink:
         headers: Mapping[str, str] | None = None,
         most: int = MAX_ANSWER_BYTES,
     ) -> bytes:
-        """Send a request and return its answer; raise `HubError`, `DismissedError` or `SettingsError`."""
+        """Send a request, and return its answer of at ``most`` so many bytes.
+
+        If the hub refuses the credential, log in again and repeat the request once. Raises `HubError`,
+        `DismissedError` or `SettingsError`.
+        """
 
         async def once() -> bytes:
             route, credential = await self.connect()
             signed = {**(headers or {}), routes.SITE_HEADER: credential}
             return await request(self._session, route, method, path, message, headers=signed, most=most)
 
-        await self.connect()
+        await self.connect()  # outside the `try`, so that a refused login is not repeated
         try:
             return await once()
         except HubError as error:
-            if error.code is None or error.code in NOT_ACCEPTED:  # after a cut, another program may have the address
+            is_credential_refused = error.code in NOT_ACCEPTED
+            has_lost_contact = error.code is None  # another program may have the hub's address afterwards
+            if is_credential_refused or has_lost_contact:
                 self.log_out()
-            if error.code not in NOT_ACCEPTED:
+            if not is_credential_refused:
                 raise
         return await once()
 
@@ -114,11 +128,12 @@ class HubLink:
     async def connect(self) -> tuple[Route, str]:
         """Log in unless that is done; return the way to the hub, and the credential."""
         async with self._logging_in:
-            if self._login is None or self._login[0] != self.folder.enrolment():
+            if self._login is None or self._login.enrolment != self.folder.enrolment():
                 self._login = await self._log_in()
-            return self._login[1:]
+            return self._login.route, self._login.credential
 
-    async def _log_in(self) -> tuple[Enrolment, Route, str]:
+    async def _log_in(self) -> _LoggedIn:
+        """Try the site's key, and then its successor: after an interrupted change, the hub may have either."""
         folder = self.folder
         site_key = OwnKey(self.folder)
         known = folder.enrolment()
@@ -133,18 +148,23 @@ class HubLink:
                 refusals.append(error)
                 continue
             with folder.locked():
-                site_key.settle(key.public)
-                self._follow(known.hub, enrolment.hub)
-            return enrolment, route_of(enrolment), credential
-        if folder.joining_file.exists() or site_key.candidates().keys() != keys.keys():
+                site_key.settle(key.public)  # if this is the successor, it replaces the old key
+                self._store_identity(known.hub, enrolment.hub)
+            return _LoggedIn(enrolment, route_of(enrolment), credential)
+        is_key_changing = folder.joining_file.exists() or site_key.candidates().keys() != keys.keys()
+        if is_key_changing:
             raise HubError(f"the site's key is being changed; if this lasts, run `{folder.command('join')}`")
         if transient := [error for error in refusals if error.code != ErrorCode.FORBIDDEN]:
             raise transient[0]
         problem = f"the federation {known.hub.federation} does not accept this site any more ({refusals[0]})"
         raise DismissedError(f"{problem}; with a new invitation, run `{folder.command('join INVITATION')}`")
 
-    def _follow(self, known: HubIdentity, hub: HubIdentity) -> None:
-        if hub != known and (stored := self.folder.enrolment()).hub == known:
+    def _store_identity(self, known: HubIdentity, hub: HubIdentity) -> None:
+        """Store the hub's new identity, unless another process has replaced the ``known`` one meanwhile."""
+        if hub == known:
+            return
+        stored = self.folder.enrolment()
+        if stored.hub == known:
             self.folder.check_room()
             self.folder.audit("federation", told={"event": "hub", "number": hub.number, "url": hub.url, "key": hub.key})
             write_record(self.folder.enrolment_file, stored.model_copy(update={"hub": hub}))

@@ -4,6 +4,11 @@ Four loops run side by side. `_exchange` polls the hub with the site's decisions
 `_watch` sees a person edit the policy or approve a job. `_publish` sends the site's offer for the catalogue, and
 `_collect` fetches results. Any news leads to `_reconsider`, which decides on all jobs anew, and starts or stops their
 *members*, one client process for each approved job.
+
+The *offer* describes the site's data to the coordinator, and a *snapshot* is an offer with the policy and the file
+versions that it was made from. A job's *analysis* is all that it may ask of the site; the `Desk` stores it.
+``self._status.attempt(topic)`` logs an error of its block instead of raising it, and ``topic in self._status`` is then
+true until the block succeeds.
 """
 
 import asyncio
@@ -64,21 +69,25 @@ class Agent:
         self._folder = link.folder
         self._desk = Desk(link.folder)
         self._wake = asyncio.Event()
+        """Set to make `_watch` decide anew."""
         self._changed = asyncio.Condition()
+        """Notified when the decisions or the published offer may have changed."""
         self._reviewing = asyncio.Lock()
-        self._members = Members(self._wake.set)
+        self._members = Members(changed=self._wake.set)
         self._status = StatusLog()
         self._jobs = SiteJobs(self._folder, self._desk)
         self._boot_id = secrets.token_hex(8)
         self._enrolment = self._folder.enrolment()
         self._published = published
         self._review = JobsReview()
-        self._next_poll = 0.0
+        self._next_poll_at = 0.0
         self._policy: SitePolicy | None = None
         self._snapshot = published
         self._notice: Notice | None = None
-        self._seen: str | None = None
-        self._confirmed: str | None = None
+        self._seen_tag: str | None = None
+        """The tag of the last notice that was handled completely. The hub holds a poll until it has another."""
+        self._confirmed_keys: str | None = None
+        """The digest of the last list of the sites' keys that this site has accepted."""
         self._stamp: object = None
         self.stopping = asyncio.Event()
 
@@ -93,22 +102,23 @@ class Agent:
         }
         tasks = [asyncio.create_task(self._repeat(topic, step)) for topic, step in steps.items()]
         stopping = asyncio.create_task(self.stopping.wait())
-        is_member = True
+        has_left = False
         try:
             done, _ = await asyncio.wait([stopping, *tasks], return_when=asyncio.FIRST_COMPLETED)
-            is_member = not self._folder.enrolment().has_left
-            if is_member:
-                await asyncio.gather(*done)
+            has_left = self._folder.enrolment().has_left
+            if not has_left:
+                await asyncio.gather(*done)  # raises the error that has ended a loop
         finally:
             await cancel_all([stopping, *tasks])
             await self._members.close()
-        if not is_member:
+        if has_left:
             close_jobs(self._folder)
             _log.info("this site has left the federation, so its agent stops")
             return
         with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(FAREWELL_SECONDS):
-                await self._poll(self._state().model_copy(update={"is_stopping": True}), 0)
+                farewell = self._poll_message().model_copy(update={"is_stopping": True})
+                await self._poll(farewell, seconds=0)
 
     async def _repeat(self, topic: str, step: Callable[[], Awaitable[None]]) -> None:
         failures = 0
@@ -119,7 +129,8 @@ class Agent:
             failures = failures + 1 if has_failed else 0
             if has_failed:
                 pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
-                await asyncio.sleep(pause * secrets.SystemRandom().uniform(0.5, 1))  # all sites lose a hub at once
+                # The pause is random, since all sites lose a hub at once, and should not return at once.
+                await asyncio.sleep(pause * secrets.SystemRandom().uniform(0.5, 1))
 
     async def _until(self, condition: Callable[[], object]) -> None:
         async with self._changed:
@@ -129,19 +140,19 @@ class Agent:
         async with self._changed:
             self._changed.notify_all()
 
-    def _state(self) -> AgentPoll:
-        """Return the next poll. Approvals wait for the offer, by which the hub compares the units of columns."""
-        is_published = not self._has_unpublished_policy()
-        decisions = self._review.decisions.items()
+    def _poll_message(self) -> AgentPoll:
+        """Return what the next poll tells the hub."""
+        decisions = dict(self._review.decisions)
+        if self._has_unpublished_policy():
+            # Approvals wait until the hub has the new offer, by which it compares the units of the sites' columns.
+            decisions = {uid: answer for uid, answer in decisions.items() if answer.verdict is not Verdict.APPROVED}
         return AgentPoll(
             boot_id=self._boot_id,
             version=__version__,
-            seen=self._seen,
-            confirmed=self._confirmed,
+            seen=self._seen_tag,
+            confirmed=self._confirmed_keys,
             max_jobs=self._policy.limits.jobs if self._policy else None,
-            decisions={
-                uid: decision for uid, decision in decisions if is_published or decision.verdict is not Verdict.APPROVED
-            },
+            decisions=decisions,
         )
 
     def _has_unpublished_policy(self) -> bool:
@@ -151,20 +162,21 @@ class Agent:
 
     async def _exchange(self) -> None:
         """Poll once, until the hub or the site has news."""
-        self._next_poll = max(self._next_poll + 1, time.monotonic() - BURST_NOTICES)
-        await asyncio.sleep(max(self._next_poll - time.monotonic(), 0))
+        # A rate limit: each poll uses up one second, and up to BURST_NOTICES unused seconds are saved.
+        self._next_poll_at = max(self._next_poll_at + 1, time.monotonic() - BURST_NOTICES)
+        await asyncio.sleep(max(self._next_poll_at - time.monotonic(), 0))
         await self._link.connect()
-        state = self._state()
-        is_new = self._notice is None or NO_CONTACT in self._status
-        poll = asyncio.create_task(self._poll(state, 0 if is_new else POLL_SECONDS))
-        news = asyncio.create_task(self._until(lambda: not is_new and self._state() != state))
+        state = self._poll_message()
+        is_connecting = self._notice is None or NO_CONTACT in self._status
+        poll = asyncio.create_task(self._poll(state, seconds=0 if is_connecting else POLL_SECONDS))
+        site_news = asyncio.create_task(self._until(lambda: not is_connecting and self._poll_message() != state))
         try:
-            await asyncio.wait([poll, news], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([poll, site_news], return_when=asyncio.FIRST_COMPLETED)
         finally:
-            await cancel_all([poll, news])
+            await cancel_all([poll, site_news])
         if not poll.cancelled():
             await self._take(poll.result())
-            if is_new:
+            if is_connecting:
                 hub = self._enrolment.hub
                 _log.info("%s is connected to the federation %s at %s", self._enrolment.site, hub.federation, hub.url)
 
@@ -180,26 +192,30 @@ class Agent:
     async def _take(self, notice: Notice) -> None:
         """Fetch what a notice names. If that fails, the members of ended jobs still stop."""
         try:
-            if notice.hub > self._folder.hub.number:
+            hub_has_new_identity = notice.hub > self._folder.hub.number
+            if hub_has_new_identity:
                 self._link.log_out()
                 await self._link.connect()
-            if (newest := self._folder.trust().newest) is None or newest.digest != notice.keys:
+            known_keys = self._folder.trust().newest
+            if known_keys is None or known_keys.digest != notice.keys:
                 await fetch_keys(self._link)
             keep_invited(self._folder, notice)
-            self._seen = notice.tag
+            self._seen_tag = notice.tag
             for job in notice.jobs:
                 topic = f"cannot fetch job {job.name}, retrying"
                 with self._status.attempt(topic):
                     await self._receive(job)
-                if topic in self._status:
-                    self._seen = None
-                    self._next_poll = time.monotonic()
+                has_failed = topic in self._status
+                if has_failed:  # ask for the same notice again, in a second
+                    self._seen_tag = None
+                    self._next_poll_at = time.monotonic()
         finally:
             self._notice = notice
             self._wake.set()
         await self._reconsider()
 
     async def _receive(self, job: JobNotice) -> None:
+        """Store the news of a job, and fetch its analysis and its code if the site lacks them."""
         analysis = None
         is_open = job.state not in ENDED
         if not is_open and not self._folder.job_folder(job.uid).exists():
@@ -246,7 +262,8 @@ class Agent:
                 if self._notice and not self.stopping.is_set():
                     review = await asyncio.to_thread(self._jobs.review, self._notice.jobs, self._policy)
             self._review = review
-            self._members.keep(review.launches, self._policy.limits.jobs if self._policy else None)
+            max_jobs = self._policy.limits.jobs if self._policy else None
+            self._members.keep(review.launches, max_jobs)  # starts these, and stops all others
             await self._announce_change()
             if self._notice:
                 with self._status.attempt("cannot delete the files of ended jobs"):
@@ -258,7 +275,9 @@ class Agent:
         if enrolment.has_left:
             self.stopping.set()
         if enrolment.invitations != self._enrolment.invitations:  # it has joined again, perhaps at a new hub
-            self._notice = self._seen = self._published = None
+            self._notice = None
+            self._seen_tag = None
+            self._published = None
         self._enrolment = enrolment
         with self._status.attempt("all jobs are refused until you correct the policy"):
             policy = self._folder.policy()
@@ -268,7 +287,7 @@ class Agent:
             self._log_absent_files(policy)
         record = self._folder.key_record()
         self._policy = policy
-        self._confirmed = record.accepted[-1].keys.digest if record.accepted else None
+        self._confirmed_keys = record.accepted[-1].keys.digest if record.accepted else None
         if record.alarm:
             self._status.tell("keys", ALARM % record.alarm, logging.ERROR)
         elif record.newest:
@@ -307,7 +326,7 @@ class Agent:
         policy = self._policy
         errors = []
         for job, target in wanted:
-            get = partial(self._piece, job)
+            get = partial(self._fetch_range, job)
             try:
                 if policy and await fetch_results(job, target, get, policy.limits.max_model_bytes):
                     self._status.tell(job.uid, f"the results of job {job.name} are in {target}")
@@ -318,8 +337,9 @@ class Agent:
             raise ClientError(errors[0])
         await self._until(lambda: (self._review.uncollected, self._policy) != (wanted, policy))
 
-    async def _piece(self, job: JobNotice, file: JobFile, start: int, end: int) -> bytes:
-        self._folder.check_room(2 * max(listed.size for listed in job.files) - start)  # leaves room for further jobs
+    async def _fetch_range(self, job: JobNotice, file: JobFile, start: int, end: int) -> bytes:
+        largest_file = max(listed.size for listed in job.files)
+        self._folder.check_room(2 * largest_file - start)  # the rest of it, and as much again for further jobs
         path = routes.SITE_FILE_PATH.format(job=job.uid, file=file)
         return await self._link.send("GET", path, headers={"Range": f"bytes={start}-{end - 1}"}, most=end - start)
 
@@ -333,7 +353,8 @@ async def _is_outdated(snapshot: OfferSnapshot, policy: SitePolicy) -> bool:
         return time.monotonic() >= snapshot.expires_at
     await asyncio.sleep(DATA_SECONDS)
     later = await asyncio.to_thread(data_versions, policy)
-    return any(later[name] == version != snapshot.versions[name] for name, version in versions.items())
+    changed = [name for name, version in versions.items() if version != snapshot.versions[name]]
+    return any(later[name] == versions[name] for name in changed)
 
 
 async def publish_offer(link: HubLink, offer: SiteOffer) -> None:

@@ -48,7 +48,7 @@ STOP_SECONDS: Final = 5.0
 FIRST_PAUSE_SECONDS: Final = 0.25
 LONGEST_PAUSE_SECONDS: Final = 60.0
 SETTLED_SECONDS: Final = 60.0
-"""A member that has run so long has started."""
+"""A member that ends before this time counts as having failed early, and the pause before its next start grows."""
 MAX_FAILED_STARTS: Final = 3
 CANNOT_START: Final = "the site's member cannot start; the log of its agent has the cause"
 
@@ -58,7 +58,7 @@ _NOT_INHERITED: Final = frozenset(
     | {f"FEDJOB_{name}" for name in ("CLIENT_URL", "GROUP", "INDEX", "PORT", "METRICS_PORT", "SERVER_CA")}
 )
 """Settings and tokens that the site may have for a client outside the federation."""
-_PROBLEM: Final = re.compile(r"\S+ \S+ (WARNING|ERROR|CRITICAL) [\w.]+: (.*)")
+_PROBLEM: Final = re.compile(r"\S+ \S+ (?P<level>WARNING|ERROR|CRITICAL) [\w.]+: (?P<message>.*)")
 
 _log = logging.getLogger("fedjob_client.agent")
 
@@ -70,8 +70,11 @@ class Launch:
     name: str = field(compare=False)
     options: tuple[str, ...]
     authorities: str | None
+    """The certificates by which it verifies the hub, as PEM."""
     member_pass: str = field(repr=False)
+    """Its credential at the hub."""
     mandate: Mandate
+    """The job as the site has approved it, and its folder."""
     policy: SitePolicy
     key: str
     """The site's public key."""
@@ -97,7 +100,7 @@ class Members:
         return frozenset(uid for uid, member in self._running.items() if not member.task.done())
 
     def keep(self, wanted: Mapping[str, Launch], most: int | None = None) -> None:
-        """Stop other members, and start missing ones once they have a place. Running ones keep theirs."""
+        """Run at ``most`` so many of the wanted members, and stop all others. Those that run have precedence."""
         self._running = {uid: self._running[uid] for uid in self.running}
         running_first = sorted(wanted, key=lambda uid: uid not in self._running)
         chosen = {uid: wanted[uid] for uid in running_first[:most]}
@@ -105,7 +108,8 @@ class Members:
             if chosen.get(uid) != member.launch:
                 member.stop.set()
         for uid, launch in chosen.items():
-            if uid not in self._running and (most is None or len(self._running) < most):
+            has_room = most is None or len(self._running) < most  # members that are stopping still count
+            if uid not in self._running and has_room:
                 stop = asyncio.Event()
                 task = asyncio.create_task(self._supervise(launch, stop))
                 task.add_done_callback(lambda _: self._changed())
@@ -119,7 +123,8 @@ class Members:
     async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
         log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
         _log.info("job %s: starting its member, which logs to %s", launch.name, log.file)
-        crashes = failed_starts = 0
+        crashes = 0
+        failed_starts = 0
         while not stop.is_set():
             began = time.monotonic()
             try:
@@ -127,11 +132,12 @@ class Members:
             except (OSError, ValueError) as error:
                 code = 1
                 log.last = str(error)
-            if code is None:
+            if code is None:  # it was told to stop
                 return
             is_early = time.monotonic() - began < SETTLED_SECONDS
             crashes = crashes + 1 if is_early else 1
-            failed_starts = failed_starts + 1 if is_early and code > 0 else 0
+            has_exited_with_error = code > 0  # a negative code is a signal
+            failed_starts = failed_starts + 1 if is_early and has_exited_with_error else 0
             if failed_starts >= MAX_FAILED_STARTS:
                 _log.error("job %s: its member cannot start (see %s): %s", launch.name, log.file, log.last)
                 with suppress(OSError):  # without a refusal, it is tried again after the pause
@@ -147,6 +153,7 @@ class Members:
 def _give_up(launch: Launch) -> None:
     """Refuse a job in the place of its member, which cannot start; raise `OSError`."""
     mandate = launch.mandate
+    # The refusal holds only while its basis, the approved job and the data, stays the same.
     basis = refusal_basis(mandate, data_version(launch.policy, mandate.config.data.name))
     write_refusal(mandate.folder, MemberRefusal(message=CANNOT_START, basis=basis, expires_at=utc_now() + RETRY_TIME))
 
@@ -158,6 +165,7 @@ class _MemberLog:
         self.file = file
         self._job = job
         self.last = ""
+        """The last line of output, which usually says why the member has ended."""
         self._repeated: deque[str] = deque(maxlen=20)
 
     def add(self, output: bytes) -> None:
@@ -169,10 +177,11 @@ class _MemberLog:
                 self.file.replace(self.file.with_suffix(".log.1"))
         for line in filter(None, lines):
             problem = _PROBLEM.fullmatch(line)
-            self.last = problem[2] if problem else line
+            self.last = problem["message"] if problem else line
             if problem and self.last not in self._repeated:
                 self._repeated.append(self.last)
-                _log.log(logging.getLevelNamesMapping()[problem[1]], "job %s: %s", self._job, self.last)
+                level = logging.getLevelNamesMapping()[problem["level"]]
+                _log.log(level, "job %s: %s", self._job, self.last)
 
 
 class _MemberProcess(asyncio.SubprocessProtocol):
@@ -180,18 +189,18 @@ class _MemberProcess(asyncio.SubprocessProtocol):
 
     def __init__(self, log: _MemberLog) -> None:
         self._log = log
-        self._rest = b""
+        self._unfinished_line = b""
         self.exited: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     @override
     def pipe_data_received(self, fd: int, data: bytes) -> None:
-        data = self._rest + data
+        data = self._unfinished_line + data
         end = data.rfind(b"\n") + 1
         if end == 0 and len(data) > MAX_LINE_BYTES:  # a line that never ends must not fill the memory
             end = len(data)
         self._log.add(data[:end])
-        self._rest = data[end:]
+        self._unfinished_line = data[end:]
 
     @override
     def process_exited(self) -> None:
@@ -199,7 +208,7 @@ class _MemberProcess(asyncio.SubprocessProtocol):
 
     @override
     def connection_lost(self, exc: Exception | None) -> None:
-        self._log.add(self._rest)
+        self._log.add(self._unfinished_line)
         self.closed.set_result(None)
 
 
@@ -215,7 +224,7 @@ async def _run(launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | No
         if not child.exited.done():
             _terminate(process)
             await asyncio.wait([child.exited], timeout=STOP_SECONDS)
-        if IS_UNIX:  # with the trainer's children, which share the member's lock
+        if IS_UNIX:  # kill the trainer's children too, which would keep the member's lock from the next one
             with suppress(OSError):
                 os.killpg(process.get_pid(), signal.SIGKILL)
         await asyncio.wait([child.closed], timeout=1.0)
@@ -227,11 +236,12 @@ async def _run(launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | No
 
 
 def _terminate(process: asyncio.SubprocessTransport) -> None:
+    """Ask a member to stop. Windows has no SIGTERM, so there the request goes through its standard input."""
     if IS_UNIX:
         with suppress(ProcessLookupError):
             os.kill(process.get_pid(), signal.SIGTERM)
-    elif isinstance(lifeline := process.get_pipe_transport(0), asyncio.WriteTransport):
-        lifeline.write(STOP_REQUEST)
+    elif isinstance(stdin := process.get_pipe_transport(0), asyncio.WriteTransport):
+        stdin.write(STOP_REQUEST)
 
 
 def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:

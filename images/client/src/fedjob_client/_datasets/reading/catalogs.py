@@ -10,4 +10,7 @@ import re
 def catalog_locations(location: str) -> list[str]:
     """Return the paths or URLs at which the catalogue of a sas7bdat file may be, by preference."""
     match = re.fullmatch(r"(.*[/\\]|)([^/\\]*)\.sas7bdat", location, re.IGNORECASE)
-    return [f"{match[1]}{stem}.sas7bcat" for stem in (match[2], "formats")] if match else []
+    if not match:
+        return []
+    folder, stem = match.groups()
+    return [f"{folder}{stem}.sas7bcat", f"{folder}formats.sas7bcat"]

@@ -3,7 +3,8 @@
 `Columns.read` is the table reader's last step, from a `Grid` of raw cells to a typed `Column`. It tries numbers first.
 Words become a category, in which ``Male`` and ``male`` have one *key*, unless they look like dates, identifiers or free
 text. Yes and no become 1 and 0. A stray word among numbers is an error that names its line. A *place* is a column's
-position, and a *gap* is a missing value.
+position, its *facts* are its metadata, and a *gap* is a missing value. *Levels* are the keys of a category, and *codes*
+give each row's position among the column's distinct texts.
 """
 
 import re
@@ -42,11 +43,13 @@ from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.summary import MAX_LEVELS, NO, YES, Kind
 
 _MAX_SPELLINGS: Final = 10 * MAX_LEVELS
-"""Of more different texts, only these are looked at: they cannot be categories."""
+"""The most distinct texts of a column that are examined. A column with more cannot be a category."""
 _THREADED_ROWS: Final = 50_000
 _THREADS: Final = 2
 _ALLELES: Final = re.compile(r"([a-z])[/|]?\1")
+"""A genotype such as ``aa`` or ``a/a``."""
 _WITH_UNIT: Final = re.compile(r"[-+<>]? ?[0-9][0-9.,]* ?([^0-9]{1,10})")
+"""A number with a unit, such as ``72 kg``."""
 
 
 class Columns:
@@ -57,7 +60,10 @@ class Columns:
         self._notes = notes
         self._remedy = remedy
         self._numerals = Numerals(grid, settings, notes)
-        self._gaps = None if settings.missing_values is None else frozenset(map(value_key, settings.missing_values))
+        self._declared_gaps = (
+            None if settings.missing_values is None else frozenset(map(value_key, settings.missing_values))
+        )
+        """The keys of ``missingValues``; ``None`` if the usual spellings apply."""
 
     def read(self, place: int, kind: Kind | None = None) -> Column:
         """Return a column as numbers, as a category, or as the kind that it shows; raise `DataError`."""
@@ -72,7 +78,7 @@ class Columns:
         has_words = kind is Kind.CATEGORY or (kind is None and facts.is_labelled)
         values = None if has_words else self._numerals.read(place)
         if values is None or np.isnan(values).all():
-            return self._words(place, column, kind)
+            return self._read_words(place, column, kind)
         kind = kind or kind_of_numbers(name, values, is_first=place == 0, patients=self._grid.patients)
         return replace(column, kind=kind, values=values if kind is Kind.NUMBER else column.values)
 
@@ -80,23 +86,28 @@ class Columns:
         """Return `read` of some columns; of long ones side by side, since pyarrow releases the GIL."""
         if self._grid.rows < _THREADED_ROWS:
             return list(map(self.read, kinds, kinds.values()))
-        earlier = len(self._notes)
+        earlier_notes = len(self._notes)
         with ThreadPoolExecutor(_THREADS) as pool:
             columns = list(pool.map(self.read, kinds, kinds.values()))
-        self._notes[earlier:] = sorted(self._notes[earlier:])  # the survey's digest must not depend on the threads
+        self._notes[earlier_notes:] = sorted(
+            self._notes[earlier_notes:]
+        )  # the survey's digest must not depend on the threads
         return columns
 
     def groups(self, place: int) -> Array:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
         self._check_formulas(place)
         cells = self._grid.columns[place]
-        gaps = GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
-        if self._gaps is None and (codes := _runs(cells)) is not None:
+        gaps = GAPS | _TAGGED_GAPS if self._declared_gaps is None else self._declared_gaps
+        if self._declared_gaps is None and (codes := _ascending_groups(cells)) is not None:
             return codes
         texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
-        is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(["", *gaps, *([] if is_text(cells) else ["nan"])]))
+        gap_texts = ["", *gaps]
+        if not is_text(cells):
+            gap_texts.append("nan")
+        is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(gap_texts))
         texts = pc.if_else(is_gap, None, texts)
-        if pc.any(pc.ends_with(texts, ".0")).as_py():
+        if pc.any(pc.ends_with(texts, ".0")).as_py():  # 7.0 is 7, and 999.0 may be the gap 999
             texts = pc.replace_substring_regex(texts, r"^(-?\d+)\.0$", r"\1")
             texts = pc.if_else(pc.is_in(texts, pa.array(["", *gaps])), None, texts)
         if pc.all(pc.ascii_is_decimal(texts)).as_py():  # as in R, 007 is 7 among numbers
@@ -112,24 +123,31 @@ class Columns:
     def patients(self, place: int) -> Array | None:
         """Return `groups` of a column if it seems to identify patients."""
         grid = self._grid
+        # The number of distinct values with which a column of this name is an id; None if the name suggests none.
         fewest = _fewest_patients(grid.name(place)) or _fewest_patients(grid.facts_of(place).former_name)
         if fewest is None or grid.facts_of(place).has_uncalculated:
             return None
         codes = self.groups(place)
         different = codes.max() + 1
-        sample = distinct(grid.columns[place][:MAX_LEVELS])[0].to_pylist()
+        first_texts, _ = distinct(grid.columns[place][:MAX_LEVELS])
+        sample = first_texts.to_pylist()
         # A few words that repeat, such as the subjects of a school, are a category.
-        are_codes = 2 * sum(any(map(str.isdigit, text)) for text in sample) > len(sample) or 10 * different > grid.rows
-        return codes if different >= fewest and are_codes else None
+        most_have_digits = 2 * sum(any(map(str.isdigit, text)) for text in sample) > len(sample)
+        rarely_repeat = 10 * different > grid.rows
+        look_like_ids = most_have_digits or rarely_repeat
+        return codes if different >= fewest and look_like_ids else None
 
     def days(self, place: int) -> Array | None:
         """Return dates as days since 1970, or ``None`` for months or times of the day; raise `DataError`."""
         grid = self._grid
-        if self._gaps and is_text(cells := grid.columns[place]):  # a code such as 1900-01-01 is a valid date
-            grid = grid.changed(place, pc.if_else(pc.is_in(pc.utf8_lower(cells), pa.array([*self._gaps])), "", cells))
+        cells = grid.columns[place]
+        if self._declared_gaps and is_text(cells):  # a code such as 1900-01-01 would pass for a date
+            is_gap = pc.is_in(pc.utf8_lower(cells), pa.array([*self._declared_gaps]))
+            grid = grid.changed(place, pc.if_else(is_gap, "", cells))
         return read_days(grid, place, self._numerals.is_gap, self._notes)
 
     def _check_formulas(self, place: int) -> None:
+        """Raise `DataError` if a cell is a workbook's formula without a result."""
         cells = self._grid.columns[place]
         may_have = self._grid.facts_of(place).has_uncalculated and is_text(cells)
         if may_have and (row := pc.index(cells, _UNCALCULATED).as_py()) >= 0:
@@ -137,6 +155,7 @@ class Columns:
             raise self._grid.refusal(row, place, f"is a formula without a saved result; {remedy}")
 
     def _no_number(self, row: int, place: int) -> DataError:
+        """Return the error for a word among numbers, with the rule of ``recode`` that would read it."""
         grid = self._grid
         cell = str(self._grid.columns[place][row].as_py()).strip()[:40]
         if re.match(r"[<≤]=? *[-+.,]*\d", cell):
@@ -145,23 +164,27 @@ class Columns:
             rule = f"{grid.advice(place, 'above: Limit')} for the limit (or Missing)"
         else:
             rule = f"{grid.advice(place, f'values: {{{cell!r}: NUMBER}}')}, or {{missing: [{cell!r}]}} for a gap"
-        if not row and self._grid.header:
+        may_be_subheader = row == 0 and grid.header
+        if may_be_subheader:
             rule += ", or subheader: 1 if the row is no example"
         remedy = self._remedy or f"{rule}; or list it in missingValues, or the column in categorical or ignore"
-        words = {text.strip().lower() for text in distinct(grid.columns[place])[0][:MAX_LEVELS].to_pylist()}
-        has_answers = value_key(cell) not in (YES, NO) and any(
-            word.isalpha() and value_key(word) in (YES, NO) for word in words
-        )
-        return grid.refusal(row, place, f"is not a number{', nor yes or no' * has_answers}; {remedy}")
+        texts, _ = distinct(grid.columns[place])
+        words = {text.strip().lower() for text in texts[:MAX_LEVELS].to_pylist()}
+        others_are_answers = any(word.isalpha() and value_key(word) in (YES, NO) for word in words)
+        problem = "is not a number"
+        if others_are_answers and value_key(cell) not in (YES, NO):
+            problem += ", nor yes or no"
+        return grid.refusal(row, place, f"{problem}; {remedy}")
 
-    def _words(self, place: int, column: Column, kind: Kind | None) -> Column:
+    def _read_words(self, place: int, column: Column, kind: Kind | None) -> Column:
+        """Fill an empty ``column`` from cells that are not all numbers. Without a ``kind``, it is guessed."""
         texts, codes = distinct(self._grid.columns[place])
         spellings = [spelling(text) for text in texts[:_MAX_SPELLINGS].to_pylist()]
         keys = self._keys(place, spellings, codes, kind)
         if not (levels := set(keys) - {""}):
             return column
-        unseen = len(texts) - len(keys)
-        if levels <= {NO, YES} and kind is not Kind.CATEGORY and not unseen:
+        unexamined = len(texts) - len(keys)
+        if levels <= {NO, YES} and kind is not Kind.CATEGORY and not unexamined:
             values = np.array([float(key or "nan") for key in keys])[codes]
             return replace(column, kind=Kind.NUMBER, values=values, is_worded=True)
         if kind is not Kind.CATEGORY:
@@ -169,23 +192,24 @@ class Columns:
             counts[[position for position, key in enumerate(keys) if not key]] = 0
             sample = [text for text, key in zip(spellings, keys, strict=True) if key][:MAX_LEVELS]
             filled = patients_by_code(codes, self._grid.patients)[counts > 0].sum()
-            variety = (sample, len(levels) + unseen, int(filled))
-            kind = kind or kind_by_form(column.name, *variety)
-            is_open = kind is None and not self._grid.facts_of(place).is_labelled
-            if kind is Kind.NUMBER or (is_open and _are_measurements(texts, counts, sample)):
+            different = len(levels) + unexamined
+            kind = kind or kind_by_form(column.name, sample, different, int(filled))
+            may_be_numbers = kind is None and not self._grid.facts_of(place).is_labelled
+            if kind is Kind.NUMBER or (may_be_numbers and _are_measurements(texts, counts, sample)):
                 raise self._no_number(self._first_word(texts, codes), place)
-            kind = kind or kind_by_variety(*variety)
+            kind = kind or kind_by_variety(sample, different, int(filled))
         if kind is not Kind.CATEGORY:
             return replace(column, kind=kind)
-        if len(levels) > MAX_LEVELS or unseen:
+        if len(levels) > MAX_LEVELS or unexamined:
             raise DataError(
-                f"column {column.name} has {len(levels) + unseen:,} different values, the limit for a category is "
+                f"column {column.name} has {len(levels) + unexamined:,} different values, the limit for a category is "
                 f"{MAX_LEVELS:,}; group them, or list the column in data.parameters.ignore"
             )
         _refuse_alleles(column.name, spellings, keys)
         positions = {key: position for position, key in enumerate(in_order(levels))}
-        # The most frequent spelling, since a rare one would point to its rows.
-        usual = {key: text for _, text, key in sorted(zip(np.bincount(codes).tolist(), spellings, keys, strict=True))}
+        # Each level gets its most frequent spelling, since a rare one would point to its rows.
+        rarest_first = sorted(zip(np.bincount(codes).tolist(), spellings, keys, strict=True))
+        usual = {key: text for _, text, key in rarest_first}
         values = np.array([positions.get(key, -1) for key in keys], dtype=np.int64)[codes]
         names = tuple(usual[key] for key in positions)
         return replace(column, kind=kind, values=values, levels=tuple(positions), spellings=names)
@@ -194,33 +218,48 @@ class Columns:
         """Return the key of each text; an empty one for a gap."""
         keys = list(map(value_key, spellings))
         if kind is Kind.CATEGORY and any("," in key for key in keys):
-            with suppress(DataError):  # codes need not be numbers
+            # With decimal commas, 1,5 needs the key of 1.5. A category that is not numbers keeps its keys.
+            with suppress(DataError):
                 if (values := self._numerals.read(place)) is not None:
-                    numbers = values[np.unique(codes, return_index=True)[1][: len(keys)]].tolist()
-                    keys = [key if np.isnan(at) else value_key(at) for key, at in zip(keys, numbers, strict=True)]
-        gaps = frozenset() if self._grid.facts_of(place).is_converted else self._gaps
+                    _, first_rows = np.unique(codes, return_index=True)
+                    numbers = values[first_rows[: len(keys)]].tolist()
+                    pairs = zip(keys, numbers, strict=True)
+                    keys = [key if np.isnan(number) else value_key(number) for key, number in pairs]
+        # A number that `recode` has computed may equal a declared gap by chance.
+        gaps = frozenset() if self._grid.facts_of(place).is_converted else self._declared_gaps
         if gaps is None:
-            gaps = GAPS - {"-", "--"} if {"+", "++"} & set(keys) else GAPS
-            if (others := set(keys) - gaps - _TAGGED_GAPS - {""}) and not any(key[0] == "." for key in others):
-                gaps |= _TAGGED_GAPS  # unless they are among their like, as the endings of files are
+            gaps = _usual_gaps_among(set(keys))
         if kind is Kind.NUMBER:
             gaps |= set(filter(self._numerals.is_gap, filter(None, keys)))
         if not gaps.isdisjoint(keys):
             self._numerals.note_gaps()
         levels = set(keys) - gaps - {""}
         meanings = short_answers(levels)
-        if kind is Kind.NUMBER or (kind is None and levels <= {"y", "n", YES, NO}):
+        are_all_answers = levels <= {"y", "n", YES, NO}
+        if kind is Kind.NUMBER or (kind is None and are_all_answers):
             meanings = {key: key_among(key, (YES, NO)) for key in levels}
         return ["" if key in gaps else meanings.get(key, key) for key in keys]
 
     def _first_word(self, texts: Arrow, codes: Array) -> int:
         """Return the row that most likely keeps a column from being numbers."""
+        # Texts that are nothing like a number come first, and then malformed ones, such as 1.2.3.
         suspects = (at for strictly in (False, True) for at in np.flatnonzero(~are_numerals(texts, strictly=strictly)))
         words = (at for at in suspects if not self._numerals.is_gap(texts[at].as_py()))
         first = next(words, 0)
-        if value_key(texts[first].as_py()) in (YES, NO):
+        if value_key(texts[first].as_py()) in (YES, NO):  # among yes and no, a third word is the stray one
             first = next((at for at in words if value_key(texts[at].as_py()) not in (YES, NO)), first)
         return int((codes == first).argmax())
+
+
+def _usual_gaps_among(keys: set[str]) -> frozenset[str]:
+    """Return the usual spellings of a gap, without those that are values in a column with these keys."""
+    has_plus_grades = "+" in keys or "++" in keys
+    gaps = GAPS - {"-", "--"} if has_plus_grades else GAPS
+    # Stata's gaps .a to .z are values if the column has nothing else, or has others like them, such as .csv.
+    others = keys - gaps - _TAGGED_GAPS - {""}
+    if others and not any(key.startswith(".") for key in others):
+        gaps |= _TAGGED_GAPS
+    return gaps
 
 
 def _as_written(cell: object) -> str:
@@ -231,21 +270,28 @@ def _as_written(cell: object) -> str:
     return str(cell)
 
 
-def _runs(cells: Arrow) -> Array | None:
+def _ascending_groups(cells: Arrow) -> Array | None:
     """Return the groups of whole numbers that ascend, as most identifiers do, without hashing them."""
-    if not cells.null_count and (not is_text(cells) or pc.all(pc.ascii_is_decimal(cells)).as_py()):
-        with suppress(pa.ArrowInvalid):
-            numbers = as_numpy(cells.cast(pa.int64()))
-            if (numbers[1:] >= numbers[:-1]).all():
-                return np.append(0, np.cumsum(numbers[1:] != numbers[:-1]))
+    if cells.null_count:
+        return None
+    if is_text(cells) and not pc.all(pc.ascii_is_decimal(cells)).as_py():
+        return None
+    with suppress(pa.ArrowInvalid):
+        numbers = as_numpy(cells.cast(pa.int64()))
+        if (numbers[1:] >= numbers[:-1]).all():
+            return np.append(0, np.cumsum(numbers[1:] != numbers[:-1]))
     return None
 
 
 def _refuse_alleles(name: str, spellings: Sequence[str], keys: Sequence[str]) -> None:
-    """Refuse the one usual coding in which letter case has a meaning, but not the stages II and ii among others."""
+    """Refuse genotypes such as AA, Aa and aa, which would share one key.
+
+    Two spellings beside other values are accepted, since they may be the stage II and ii.
+    """
     pairs = {text: key for text, key in zip(spellings, keys, strict=True) if _ALLELES.fullmatch(key)}
-    most = max(Counter(pairs.values()).values(), default=0)
-    if most > 2 or (most == 2 and len({*keys} - {""}) == 1):
+    most_spellings = max(Counter(pairs.values()).values(), default=0)
+    has_one_level = len({*keys} - {""}) == 1
+    if most_spellings > 2 or (most_spellings == 2 and has_one_level):
         raise DataError(
             f"column {name} seems to have genotypes that differ only in letter case, and would count as one value; "
             "give each a name in data.parameters.recode, as in values: {AA: common, Aa: mixed, aa: rare}"
@@ -255,7 +301,9 @@ def _refuse_alleles(name: str, spellings: Sequence[str], keys: Sequence[str]) ->
 def _are_measurements(texts: Arrow, counts: Array, sample: Sequence[str]) -> bool:
     """Return whether most cells are numbers, or many different ones are, perhaps with a unit."""
     numerals = are_numerals(texts) & (counts > 0)
-    if 2 * counts[numerals].sum() > counts.sum() or numerals.sum() > max(5, len(texts) / 2):
+    most_cells_are_numbers = 2 * counts[numerals].sum() > counts.sum()
+    most_texts_are_numbers = numerals.sum() > max(5, len(texts) / 2)
+    if most_cells_are_numbers or most_texts_are_numbers:
         return True
     units = [match[1] for match in map(_WITH_UNIT.fullmatch, sample) if match]
     return len(units) > max(10, 0.8 * len(sample)) and len(set(units)) <= 2

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 import pyarrow as pa
 import pyarrow.csv
@@ -29,11 +29,22 @@ _DELIMITERS: Final = {"\t": "tabs", ";": "semicolons", "|": "bars", ",": "commas
 _SAMPLE_CHARACTERS: Final = 1 << 18
 _LINE_END: Final = re.compile(rb"\r\n?|\n")
 _HINT: Final = re.compile(rb'"?sep=([\t -~])"?(?=[\r\n])')
-"""A first line for Excel."""
+"""A first line such as ``sep=;``, which tells Excel the delimiter."""
+
+
+class _Score(NamedTuple):
+    """The evidence for a delimiter, the strongest first. A title may have commas too, so numbers count most."""
+
+    has_only_numbers: bool
+    regularity: int
+    """The number of rows that it divides, plus that of the rows with the usual width."""
+    share_of_numbers: float
 
 
 @dataclass(frozen=True, slots=True)
 class _Text:
+    """A file in UTF-8, as the module ``csv`` reads it with one delimiter."""
+
     content: bytes
     delimiter: str
 
@@ -45,7 +56,8 @@ class _Text:
         def lines() -> Iterator[str]:
             nonlocal has_ended
             with io.TextIOWrapper(io.BytesIO(self.content), encoding="utf-8", newline="") as file:
-                for text in islice(iter(lambda: file.readline(MAX_LINE_BYTES), ""), first - 1, None):
+                all_lines = iter(lambda: file.readline(MAX_LINE_BYTES), "")
+                for text in islice(all_lines, first - 1, None):
                     if len(text) == MAX_LINE_BYTES:
                         raise DataError(f"line {line} is longer than the limit of {MAX_LINE_BYTES:,} bytes")
                     yield text.strip() + "\n" if self.delimiter == " " else text
@@ -54,7 +66,7 @@ class _Text:
         reader = csv.reader(lines(), delimiter=self.delimiter, skipinitialspace=True)
         try:
             for cells in reader:
-                if has_ended:
+                if has_ended:  # the reader looks beyond the last line of a row only within a quote
                     raise DataError(f"line {line} opens a quote that is never closed; close or remove it")
                 if cells:
                     yield Row(line, cells)
@@ -66,20 +78,23 @@ class _Text:
 
     def sample(self, header: int) -> Iterator[Row]:
         """Yield the first rows that are not empty; fewer of a wide table."""
-        count = size = 0
+        rows_below_header = 0
+        characters = 0
         for row in self.rows():
             if text := "".join(row.cells).strip():
                 yield row
-                count = count + (row.line > header)
-                size = size + len(text)
-                if count >= SAMPLE_ROWS or (count >= 10 and size > _SAMPLE_CHARACTERS):
+                if row.line > header:
+                    rows_below_header += 1
+                characters += len(text)
+                enough_rows = 10 if characters > _SAMPLE_CHARACTERS else SAMPLE_ROWS
+                if rows_below_header >= enough_rows:
                     return
 
 
 def read_delimited(
     content: bytes, settings: FileFormat, expected: frozenset[str], notes: list[str], *, allows_short_rows: bool = False
 ) -> Grid:
-    """Return the cells of a text file; raise `DataError`."""
+    """Return the cells of a text file; raise `DataError`. ``expected`` column names help to find the header."""
     content = as_utf8(content, settings.encoding, notes)
     delimiter = settings.delimiter
     if hint := _HINT.match(content):
@@ -111,7 +126,7 @@ def _usual_width(rows: Sequence[Row]) -> tuple[int, int]:
 
 def _guess_delimiter(content: bytes, header: int) -> str:
     """Return the delimiter with the most regular rows. Blanks and colons are also usual inside of cells."""
-    scores: dict[str, tuple[bool, int, float]] = {}
+    scores: dict[str, _Score] = {}
     start = content[:_SAMPLE_CHARACTERS]
     for delimiter in _DELIMITERS:
         rows: list[Row] = []
@@ -122,24 +137,31 @@ def _guess_delimiter(content: bytes, header: int) -> str:
             continue
         cells = [cell.strip() for row in divided[-5:] for cell in row.cells[:100]]
         numbers = sum(cell.count(",") < 2 and bool(NUMERAL.fullmatch(cell)) and cell[-1] != "," for cell in cells)
-        is_table = 2 * len(divided) > len(rows) or (len(divided) > 1 and divided[-2:] == rows[-2:])
-        if is_table and (delimiter not in " :" or 2 * numbers >= len(cells)):
-            regular = len(divided) + _usual_width(divided)[1]
-            # A title may have commas too, so cells that are all numbers count most.
-            scores[delimiter] = (numbers == len(cells), regular, numbers / len(cells))
+        divides_most_rows = 2 * len(divided) > len(rows)
+        divides_last_rows = len(divided) > 1 and divided[-2:] == rows[-2:]
+        may_be_within_cells = delimiter in " :" and 2 * numbers < len(cells)
+        if (divides_most_rows or divides_last_rows) and not may_be_within_cells:
+            _, rows_of_usual_width = _usual_width(divided)
+            scores[delimiter] = _Score(
+                has_only_numbers=numbers == len(cells),
+                regularity=len(divided) + rows_of_usual_width,
+                share_of_numbers=numbers / len(cells),
+            )
     best = max(scores, key=scores.__getitem__, default=",")
     if best == ":":  # times of the day have colons, but the names above them have none
-        best = max(scores, key=lambda delimiter: (scores[delimiter][1], delimiter == ":"))
+        best = max(scores, key=lambda delimiter: (scores[delimiter].regularity, delimiter == ":"))
     if best == ",":  # decimal commas are as regular as the delimiter between them
         return next((other for other in "\t;|" if other in scores and _rivals(scores[other], scores[best])), best)
     return best
 
 
-def _rivals(score: tuple[bool, int, float], best: tuple[bool, int, float]) -> bool:
-    return score[1] > 0.8 * best[1] and score[2] > best[2]
+def _rivals(score: _Score, best: _Score) -> bool:
+    """Return whether a delimiter is nearly as regular as the best one, and gives more numbers."""
+    return score.regularity > 0.8 * best.regularity and score.share_of_numbers > best.share_of_numbers
 
 
 def _fitted(cells: Sequence[str], width: int) -> list[str]:
+    """Cut or pad a row to a number of cells."""
     return [*cells[:width], *[""] * (width - len(cells))]
 
 
@@ -149,31 +171,42 @@ def _used(cells: Sequence[str]) -> int:
 
 
 def _columns(text: _Text, layout: Layout, *, allows_short_rows: bool) -> list[Arrow]:
+    """Parse the rows below the header: with pyarrow alone if they are regular, else after evening them out."""
     first = layout.body[0].line
     width, _ = _usual_width(layout.body)
     if allows_short_rows and not layout.names:
         width = max(len(row.cells) for row in layout.body)
-    fewest, most = (_used(layout.names), len(layout.names)) if layout.names else (width, width)
+    # The cells that a row may have. Columns at the end that have no name are optional.
+    fewest = _used(layout.names) if layout.names else width
+    most = len(layout.names) if layout.names else width
     check_limit(max(width, most), MAX_FILE_COLUMNS, "columns", "expected one example in each line")
-    start = max((end.end() for end in islice(_LINE_END.finditer(text.content), first - 1)), default=0)
+    line_ends_above = islice(_LINE_END.finditer(text.content), first - 1)
+    start = max((line_end.end() for line_end in line_ends_above), default=0)
     has_quotes = text.content.find(b'"', start) >= 0
     # pyarrow accepts a quote that is never closed, and takes one after a blank for a letter.
     has_odd_quotes = has_quotes and (
         text.content.count(b'"', start) % 2 or f'{text.delimiter} "'.encode() in text.content
     )
-    if width >= fewest and text.delimiter.isascii() and text.delimiter != " " and not has_odd_quotes:
+    has_plain_delimiter = text.delimiter.isascii() and text.delimiter != " "
+    if width >= fewest and has_plain_delimiter and not has_odd_quotes:
         block = min(max(1 << 20, width << 15), MAX_LINE_BYTES)  # small blocks stay in the cache
         with suppress(pa.ArrowInvalid):
             columns = _parse(memoryview(text.content)[start:], text.delimiter, width, block, has_quotes=has_quotes)
-            if all(cells.unique().to_pylist() == [""] for cells in columns[most:]):
+            are_extra_columns_empty = all(cells.unique().to_pylist() == [""] for cells in columns[most:])
+            if are_extra_columns_empty:
                 return columns[:most]
     evened = io.StringIO()
     fewest = 0 if allows_short_rows else fewest
     writer = csv.writer(evened)
     for line, cells in text.rows(first):
-        if len(cells) != most and (used := _used(cells)) and (used > most or len(cells) < fewest):
+        if len(cells) == most:
+            writer.writerow(cells)
+            continue
+        used = _used(cells)
+        ends_early = used > 0 and len(cells) < fewest
+        if used > most or ends_early:
             raise DataError(_wrong_width(line, cells, layout, most, text.delimiter))
-        writer.writerow(cells if len(cells) == most else _fitted(cells, most))
+        writer.writerow(_fitted(cells, most))
     return _parse(memoryview(evened.getvalue().encode()), ",", most, MAX_LINE_BYTES, has_quotes=True)
 
 

@@ -10,22 +10,24 @@ from typing import Final
 
 from fedjob_client.errors import DataError
 
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF32_LE, "UTF-32"),
     (codecs.BOM_UTF32_BE, "UTF-32"),
     (codecs.BOM_UTF16_LE, "UTF-16"),
     (codecs.BOM_UTF16_BE, "UTF-16"),
     (codecs.BOM_UTF8, "UTF-8"),
 )
-_START: Final = 4096
+_SAMPLE_BYTES: Final = 4096
 _CONTROL: Final = re.compile(rb"[\x00\x02-\x08]")
+"""Control characters, which show that a file is binary."""
 _UTF8_ACCENT: Final = re.compile(rb"\xc3[\x80-\xbf]")
+"""A letter such as é in UTF-8."""
 NO_TABLE: Final = "is not a table that can be read; save it as CSV, xlsx or parquet, without a password"
 
 
 def as_utf8(content: bytes, encoding: str | None, notes: list[str]) -> bytes:
     """Return a text in UTF-8 without a byte-order mark; raise `DataError`."""
-    encoding = next((name for mark, name in _MARKS if content.startswith(mark)), encoding)
+    encoding = next((name for mark, name in _BYTE_ORDER_MARKS if content.startswith(mark)), encoding)
     if encoding is None:
         encoding = _guess(content)
         if encoding != "UTF-8":
@@ -44,17 +46,17 @@ def as_utf8(content: bytes, encoding: str | None, notes: list[str]) -> bytes:
 
 
 def _guess(content: bytes) -> str:
-    start = content[:_START]
-    even = start[::2].count(0)
-    odd = start[1::2].count(0)
-    if abs(even - odd) > len(start) / 4:
-        return "UTF-16-BE" if even > odd else "UTF-16-LE"
+    start = content[:_SAMPLE_BYTES]
+    even_zeros = start[::2].count(0)
+    odd_zeros = start[1::2].count(0)
+    if abs(even_zeros - odd_zeros) > len(start) / 4:
+        return "UTF-16-BE" if even_zeros > odd_zeros else "UTF-16-LE"
     if _CONTROL.search(start):
         raise DataError(NO_TABLE)
     try:
         if not content.isascii():
-            content.decode()
+            content.decode()  # only to see whether it fails
     except UnicodeDecodeError:
-        # A file in both encodings would spell one value in two ways, so it is left to fail.
+        # A file that mixes both encodings would spell one value in two ways. As UTF-8, it fails with a line number.
         return "UTF-8" if _UTF8_ACCENT.search(content) else "Windows-1252"
     return "UTF-8"

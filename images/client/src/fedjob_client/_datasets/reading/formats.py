@@ -38,42 +38,54 @@ _UNREADABLE: Final = {
     rb"\x00{12}\xc2\xea\x81\x63": "is a catalogue of SAS; name the sas7bdat file beside it",
     rb"\*\*COMPRESSED\*\* ": "was written by PROC CPORT; save it as sas7bdat, or with the engine XPORT",
 }
+"""By a pattern for a file's first bytes: the error."""
+_GZIP: Final = b"\x1f\x8b"
+_ZIP: Final = b"PK\x03\x04"
+"""The first bytes of xlsx and ods."""
+_PARQUET: Final = b"PAR1\x15"
 _XLS: Final = b"\xd0\xcf\x11\xe0"
 
 
 def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
     """Return the cells of a file, and add the guesses to ``notes``; raise `DataError` without the file's name."""
     form = settings
-    if settings.columns and not wanted.trusts_names:  # unlike names, numbers never mark a row as the header
+    if settings.columns and not wanted.trusts_names:
+        # These names are the job's, and could be chosen to make a patient's row pass for the header. So the file is
+        # read with numbers in their place, and `tidied` applies them afterwards.
         form = settings.model_copy(update={"columns": tuple(range(len(settings.columns)))})
-    sources = {name_key(rule.source) for rule in settings.recode.values() if isinstance(rule.source, str)}
-    wanted = replace(wanted, expected=wanted.expected | {key for key in sources if not key.isdecimal()})
+    # The names that `recode` gives as `from` help to find the header; a number there is a position.
+    renamed_keys = {name_key(rule.source) for rule in settings.recode.values() if isinstance(rule.source, str)}
+    wanted = replace(wanted, expected=wanted.expected | {key for key in renamed_keys if not key.isdecimal()})
     try:
         if isinstance(source, Path) and source.is_dir():
             grid = read_folder(source, wanted)
         else:
             grid = _read_file(source, form, wanted, notes)
-        return tidied(without_margins(_without_empty_rows(grid), settings, notes), settings, notes)
+        grid = _without_empty_rows(grid)
+        grid = without_margins(grid, settings, notes)  # units and totals
+        return tidied(grid, settings, notes)
     except (OSError, pa.ArrowException) as error:
         raise DataError(f"cannot be read: {one_line(error)}") from None
 
 
 def _read_file(source: Path | bytes, form: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
-    path, content = (source, _content(source)) if isinstance(source, Path) else (None, source)
-    most = _most_bytes(source)
-    if content.startswith(b"\x1f\x8b"):
-        content = _gunzipped(content, most)
+    path = source if isinstance(source, Path) else None
+    content = _content(source) if isinstance(source, Path) else source
+    most_bytes = _most_bytes(source)
+    if content.startswith(_GZIP):
+        content = _gunzipped(content, most_bytes)
     for start, problem in _UNREADABLE.items():
         if re.match(start, content):
             raise DataError(problem)
-    if content.startswith(_XLS) and path is None:  # its sheets cannot be measured before calamine allocates them
+    is_upload = path is None
+    if content.startswith(_XLS) and is_upload:  # its sheets cannot be measured before they are loaded into memory
         raise DataError("is xls, or has a password; for a prediction, save it as plain xlsx or CSV")
-    if content.startswith((b"PK\x03\x04", _XLS)):
-        return read_workbook(content, most, form, wanted.expected, notes)
-    if content.startswith(b"PAR1\x15"):
-        return read_parquet(content, most, wanted)
-    if format_of(content):
-        return read_labelled(content, path, most, form.encoding, notes)
+    if content.startswith((_ZIP, _XLS)):
+        return read_workbook(content, most_bytes, form, wanted.expected, notes)
+    if content.startswith(_PARQUET):
+        return read_parquet(content, most_bytes, wanted)
+    if format_of(content):  # SPSS, Stata or SAS
+        return read_labelled(content, path, most_bytes, form.encoding, notes)
     return read_delimited(content, form, wanted.expected, notes, allows_short_rows=wanted.allows_short_rows)
 
 
@@ -83,7 +95,7 @@ def unpacked(source: Path | bytes) -> bytes:
         content = _content(source) if isinstance(source, Path) else source
     except OSError as error:
         raise DataError(f"cannot be opened: {error.strerror}") from None
-    return _gunzipped(content, _most_bytes(source)) if content.startswith(b"\x1f\x8b") else content
+    return _gunzipped(content, _most_bytes(source)) if content.startswith(_GZIP) else content
 
 
 def _most_bytes(source: Path | bytes) -> int:
@@ -91,7 +103,7 @@ def _most_bytes(source: Path | bytes) -> int:
 
 
 def _gunzipped(content: bytes, most_bytes: int) -> bytes:
-    """Measure first, so that a file beyond the limit takes no memory."""
+    """Unpack gzip. The size is measured first, so that a file beyond the limit takes no memory."""
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(content)) as file:
             size = file.seek(most_bytes + 1)

@@ -3,6 +3,8 @@
 Unless ``data.parameters.header`` says where it is, the header is a row that differs from those below it as names differ
 from values, such as words above numbers. Names that the caller *expects* help. The guess is cautious, since column
 names leave the site: a patient's row must not be taken for them.
+
+``gaps`` are the spellings of a missing value, and a *place* is a column's position. Cells are compared in lower case.
 """
 
 import re
@@ -58,38 +60,48 @@ def find_layout(sample: Sequence[Row], settings: FileFormat, expected: frozenset
         if has_header and settings.header not in lines:
             raise DataError(f"line {settings.header} is empty; set data.parameters.header to the line with the names")
         start = lines.index(settings.header) if has_header else 0
-    if not (body := sample[start + has_header :]):
+    body = sample[start + 1 :] if has_header else sample[start:]
+    if not body:
         raise DataError(f"has no example below the names in line {sample[start].line}")
-    return Layout(*sample[start], body) if has_header else Layout(None, None, body)
+    if not has_header:
+        return Layout(header=None, names=None, body=body)
+    return Layout(header=sample[start].line, names=sample[start].cells, body=body)
 
 
 def _guess(sample: Sequence[Row], expected: frozenset[str], gaps: frozenset[str]) -> tuple[int, bool]:
     """Return the position of the table's first row, and whether it is a header."""
-    width = Counter(len(row.cells) for row in reversed(sample)).most_common(1)[0][0]
+    widths = Counter(len(row.cells) for row in reversed(sample))  # at a tie, later rows win over titles
+    width, _ = widths.most_common(1)[0]
     places = [place for place in range(width) if not _EDGE <= place < width - _EDGE]
     rows = [[folded(row.cells[place]) if place < len(row.cells) else "" for place in places] for row in sample]
-    words = {key for key in expected if not NUMERAL.fullmatch(key)}
+    expected_names = {key for key in expected if not NUMERAL.fullmatch(key)}
     header = None
     widest = 0
     for position, row in enumerate(rows[:MAX_TITLE_ROWS]):
         cells = sample[position].cells
-        if row[0].startswith("#") and position + 1 < len(rows) and len(cells) != width:
+        is_comment = row[0].startswith("#") and len(cells) != width
+        if is_comment and position + 1 < len(rows):
             continue
         filled = sum(bool(cell.strip()) for cell in cells[:width])
-        is_named = not words.isdisjoint(map(name_key, cells))
-        if filled > widest and _has_names(row, rows[position + 1 :], gaps, is_named=is_named):
-            # The header of an index column is empty, and the data below it are wider.
-            is_below_header = header is not None and filled == widest + 1 and not rows[header][0] and widest > 1
-            header = header if is_below_header and not is_named else position
+        has_expected_name = not expected_names.isdisjoint(map(name_key, cells))
+        if filled > widest and _has_names(row, rows[position + 1 :], gaps, has_expected_name=has_expected_name):
+            # A wider row of names replaces an earlier one, which was a title. But an index column has no name, so
+            # below such a header, rows of data are one cell wider.
+            has_index_column = header is not None and not rows[header][0] and widest > 1
+            is_row_with_index = has_index_column and filled == widest + 1
+            if has_expected_name or not is_row_with_index:
+                header = position
         elif not any(_is_word(cell, gaps) for cell in row) and filled > 1:
-            break
+            break  # the data have begun
         widest = max(widest, filled)
-    if header is not None and (width < 3 or sum(map(bool, rows[header])) > 1 or header + 1 == len(rows)):
-        return header, True
-    if header is not None and not words.isdisjoint(rows[header]):
-        return header, True
+    if header is not None:
+        has_one_cell = sum(map(bool, rows[header])) <= 1
+        may_be_title = has_one_cell and width >= 3 and header + 1 < len(rows)
+        if not may_be_title or not expected_names.isdisjoint(rows[header]):
+            return header, True
     are_titles = [width > 2 and _is_word(row[0], gaps) and not any(row[1:]) for row in rows]
-    return (0 if all(are_titles) else are_titles.index(False)), False
+    first_data_row = 0 if all(are_titles) else are_titles.index(False)
+    return first_data_row, False
 
 
 def _is_word(cell: str, gaps: frozenset[str]) -> bool:
@@ -99,34 +111,43 @@ def _is_word(cell: str, gaps: frozenset[str]) -> bool:
 def _has_measurements(row: list[str]) -> bool:
     """Return whether most cells are numbers, and not in order as years or wavelengths are."""
     numbers = [float(cell.replace(",", ".")) for cell in row if re.fullmatch(r"-?[0-9]*[.,]?[0-9]+", cell)]
-    return 2 * len(numbers) > len(row) and sorted(set(numbers)) not in (numbers, numbers[::-1])
+    are_in_order = sorted(set(numbers)) in (numbers, numbers[::-1])
+    return 2 * len(numbers) > len(row) and not are_in_order
 
 
-def _are_numbers(column: list[str]) -> bool:
+def _are_mostly_numbers(column: list[str]) -> bool:
     return 2 * sum(bool(NUMERAL.fullmatch(cell)) for cell in column) > len(column)
 
 
-def _has_names(row: list[str], below: list[list[str]], gaps: frozenset[str], *, is_named: bool) -> bool:
+def _has_names(row: list[str], below: list[list[str]], gaps: frozenset[str], *, has_expected_name: bool) -> bool:
     """Return whether a row differs from the rows below it as names differ from values."""
-    if not is_named and _has_measurements(row):
+    if not has_expected_name and _has_measurements(row):
         return False  # a stray word does not make them names, which would leave the site
     below = [other for other in below if other != row]
     has_numbers = any(map(NUMERAL.fullmatch, row))
-    recurring = 0
-    symbols = 0
+    recurring = 0  # cells that occur again in their column, as values do and names do not
+    texts_above_numbers = 0
     for place, cell in enumerate(row):
         column = [other[place] for other in below if other[place] and other[place] not in gaps]
         if cell in column:
             recurring += 1
-        elif cell and cell not in gaps and not NUMERAL.fullmatch(cell) and _are_numbers(column):
-            symbols += 1  # such as 0-9, or a date
-            if _is_word(cell, gaps) or 2 * symbols > len(row):
+        elif cell and cell not in gaps and not NUMERAL.fullmatch(cell) and _are_mostly_numbers(column):
+            texts_above_numbers += 1
+            # One word settles it. Texts without letters, such as 0-9 or a date, have to be the majority.
+            if _is_word(cell, gaps) or 2 * texts_above_numbers > len(row):
                 return True
-    counted = row[:_EDGE] if row[0] else row[1:_EDGE]
-    if len(counted) > (4 if row[0] else 2) and counted == [str(place) for place in range(len(counted))]:  # by pandas
-        return (
-            bool(below) and (not row[0] or all(other[-1] != row[-1] for other in below)) and row[-1] not in counted[:-1]
-        )
+
+    # pandas names columns 0, 1, 2 and so on, after an empty cell if it writes its index.
+    has_index_column = not row[0]
+    numbering = row[1:_EDGE] if has_index_column else row[:_EDGE]
+    fewest_columns = 3 if has_index_column else 5
+    if len(numbering) >= fewest_columns and numbering == [str(place) for place in range(len(numbering))]:
+        if not below or row[-1] in numbering[:-1]:
+            return False
+        return has_index_column or all(other[-1] != row[-1] for other in below)
+
     if has_numbers or not any(_is_word(cell, gaps) for cell in row):
-        return is_named and not recurring
-    return 2 * recurring < len(row) if is_named else not recurring
+        return has_expected_name and not recurring
+    if has_expected_name:
+        return 2 * recurring < len(row)
+    return not recurring

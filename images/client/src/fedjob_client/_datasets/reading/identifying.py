@@ -4,7 +4,8 @@ A job could declare a column of names to be a category, and read the names in th
 judges such columns here, without the job's settings. Exempt are the *released* columns, which the site's own policy
 names. Without a policy, `Wanted.released` is ``None``, and nothing is checked.
 
-A `Grid` is the file's raw cells, and a *place* is a column's position. This module imports pyarrow.
+A `Grid` is the file's raw cells, and a *place* is a column's position. `Columns` reads them as numbers or categories,
+and infers each column's kind. This module imports pyarrow.
 """
 
 import logging
@@ -40,11 +41,11 @@ def refuse_identifying(
         return
     if wanted.trusts_names:
         site_grid = grid
-        readers = [Columns(grid, form, [])]
+        readers = [Columns(grid, form, notes=[])]
     else:
         # The job has renamed the columns. Names affect the kind, so a column has to pass under both of its names.
         site_grid = replace(grid, names=grid.names_in_file)
-        readers = [Columns(site_grid, form, []), Columns(grid, form, [])]
+        readers = [Columns(site_grid, form, notes=[]), Columns(grid, form, notes=[])]
     for place in places:
         if _is_released(site_grid, place, wanted.released):
             continue
@@ -65,14 +66,16 @@ def with_names_as_identifiers(grid: Grid, places: Iterable[int], form: FileForma
     """
     if wanted.released is None:
         return grid
-    reader = Columns(grid, form, [])
+    reader = Columns(grid, form, notes=[])
     unreleased = [place for place in places if not _is_released(grid, place, wanted.released)]
     text_places = [place for place in unreleased if is_text(grid.columns[place])]
     candidates = _usable_columns(reader, text_places)
 
+    # A stand-in is a column that behaves like the patient's id: rows that agree in it agree in age, sex and the like.
     stand_in_keys = set()
     has_large_category = any(len(column.levels) > MAX_LISTED for column in candidates.values())
-    if grid.patients is None and has_large_category:
+    are_patients_known = grid.patients is not None
+    if has_large_category and not are_patients_known:
         all_columns = _usable_columns(reader, range(len(grid.columns)))
         stand_in_keys = stand_ins({column.key: column for column in all_columns.values()})
 
@@ -105,9 +108,9 @@ def _usable_columns(reader: Columns, places: Iterable[int]) -> dict[int, Column]
 
 def _inferred_kind(reader: Columns, grid: Grid, place: int, wanted: Wanted) -> Kind:
     """Return the kind that a column has without the job's settings."""
-    with suppress(DataError):  # it mixes numbers and words
+    with suppress(DataError):  # raised if the column mixes numbers and words
         return reader.read(place).kind
     if name_key(grid.name(place)) not in wanted.categorical:
-        return Kind.NUMBER  # reading it will name the wrong cell
+        return Kind.NUMBER  # the job's own reading then fails, and names the line with the word
     texts, _ = distinct(grid.columns[place])
-    return kind_by_variety(texts[:MAX_LEVELS].to_pylist(), len(texts), grid.rows)
+    return kind_by_variety(texts[:MAX_LEVELS].to_pylist(), different=len(texts), filled=grid.rows)

@@ -15,6 +15,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import patients_by_value, patients_of
 from fedjob_protocol._tables.summary import Kind
 
+# The patterns up to `_DATED` match a column's name, as `_words` writes it; the others match cells.
 _THING: Final = (
     "(pat|patient|patienten|subj|subject|participant|person|case|fall|record|row|sample|study|serial|customer|client"
     "|user|account|member|employee|student|passenger|order|invoice|ticket|phone|lfd)"
@@ -28,7 +29,7 @@ _NUMBERED: Final = " ?(id|identifier|no|nr|num|number|nummer|code|key)"
 _PATIENT: Final = re.compile(rf"id|mrn|ssn|pseudonym|(.* )?({_PERSON}|record){_NUMBERED}|id {_PERSON}")
 _MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|(seq|study|case|fall|id){_NUMBERED}")
 _PATIENT_INDEX: Final = re.compile(rf"{_PERSON} ?(index|idx|u?uid|guid|ref|hash)|(.* )?mrn({_NUMBERED})?")
-"""Further names of the patient's column. They decide no kind, since released jobs use such columns as inputs."""
+"""Further names of the patient's column. They decide no kind, since jobs of earlier releases use them as inputs."""
 _OCCASION: Final = re.compile(
     r"((first|last) )?(visit|admission|admitted|discharged?|enroll?(ed|ment)|randomi[sz](ed|ation)|start|end|entry|exit"
     r"|onset|diagnos(is|ed)|surgery|death|died|contact|seen|follow ?up|aufnahme|entlassung)( ?(\d+|on|at|dt|day))?"
@@ -52,7 +53,7 @@ def _words(name: str) -> str:
 
 
 def _fewest_patients(name: str) -> int | None:
-    """Return the different values with which a column of this name identifies patients, however often they repeat."""
+    """Return how many distinct values make a column of this name the patient's id; ``None`` for other names."""
     words = _words(name)
     if _PATIENT.fullmatch(words):
         return 2
@@ -66,32 +67,50 @@ def _is_patient_index(name: str) -> bool:
 
 
 def kind_of_numbers(name: str, values: Array, *, is_first: bool, patients: Array | None = None) -> Kind:
-    """Judge a column of numbers, of which some are not NaN."""
+    """Judge a column of numbers, of which some are not NaN.
+
+    ``is_first`` is true for the file's first column. With ``patients``, a value counts once for each patient.
+    """
     words = _words(name)
-    is_named = _IDENTIFIER.fullmatch(words)
-    may_be = _MAYBE_IDENTIFIER.fullmatch(words)
+    has_id_name = _IDENTIFIER.fullmatch(words)
     if _DATED.fullmatch(words) and np.nanmin(values) > 10_000:  # 20240131, or days or seconds since an epoch
         return Kind.DATE
     if _OCCASION.fullmatch(words) and np.nanmin(values) > 30_000 and np.nanmax(values) < 55_000:  # days in Excel
         return Kind.DATE
-    fewest = _fewest_patients(name)
-    if (is_named or may_be or fewest) and not ((filled := values[~np.isnan(values)]) % 1).any():
-        counts = patients_by_value(filled, patients_of(patients, ~np.isnan(values)))
+    fewest_patients = _fewest_patients(name)
+    name_suggests_id = has_id_name or _MAYBE_IDENTIFIER.fullmatch(words) or fewest_patients
+    if name_suggests_id and _are_whole(values):
+        is_filled = ~np.isnan(values)
+        counts = patients_by_value(values[is_filled], patients_of(patients, is_filled))
         different = len(counts)
-        if different == counts.sum() or (is_named and different > min(20, counts.sum() / 4)):
+        filled = counts.sum()
+        if different == filled:
             return Kind.IDENTIFIER
-        if fewest and different >= max(fewest, 5):
+        if has_id_name and different > min(20, filled / 4):
             return Kind.IDENTIFIER
-    may_count = len(values) >= 10 if _COUNTER.fullmatch(words) else is_first and len(values) >= 200
-    return Kind.IDENTIFIER if may_count and (np.diff(values) == 1).all() else Kind.NUMBER
+        if fewest_patients and different >= max(fewest_patients, 5):
+            return Kind.IDENTIFIER
+    is_named_counter = _COUNTER.fullmatch(words) and len(values) >= 10
+    is_long_first_column = is_first and len(values) >= 200
+    may_number_rows = is_named_counter or is_long_first_column
+    if may_number_rows and (np.diff(values) == 1).all():
+        return Kind.IDENTIFIER
+    return Kind.NUMBER
+
+
+def _are_whole(values: Array) -> bool:
+    fractions = values[~np.isnan(values)] % 1
+    return not fractions.any()
 
 
 def kind_by_form(name: str, sample: Sequence[str], different: int, filled: int) -> Kind | None:
-    """Judge a column with words by its name and some of its different texts, if these tell."""
+    """Judge a column with words by its name and a ``sample`` of its distinct texts; ``None`` if they leave it open."""
     words = _words(name)
-    if 2 * sum(bool(_DATE.fullmatch(text)) for text in sample) > len(sample):
+    most_are_dates = 2 * sum(bool(_DATE.fullmatch(text)) for text in sample) > len(sample)
+    if most_are_dates:
         return Kind.DATE
-    if _REMARKS.fullmatch(words) and 2 * sum(any(map(str.isalpha, text)) for text in sample) > len(sample):
+    most_have_letters = 2 * sum(any(map(str.isalpha, text)) for text in sample) > len(sample)
+    if _REMARKS.fullmatch(words) and most_have_letters:
         return Kind.TEXT
     if _IDENTIFIER.fullmatch(words) and different > min(50, filled / 4):
         return Kind.IDENTIFIER
@@ -100,8 +119,10 @@ def kind_by_form(name: str, sample: Sequence[str], different: int, filled: int) 
 
 def kind_by_variety(sample: Sequence[str], different: int, filled: int) -> Kind:
     """Judge a column of words by how rarely they repeat."""
-    length = sum(len(text.split()) for text in sample) / len(sample)
-    is_varied = 2 * different > filled and (different > 50 or (length >= 5 and different > 5))
-    if is_varied or (different > 0.9 * filled and different >= 10):
-        return Kind.TEXT if length >= 3 else Kind.IDENTIFIER
+    mean_words = sum(len(text.split()) for text in sample) / len(sample)
+    most_categories = 5 if mean_words >= 5 else 50  # whole sentences are seldom categories
+    is_varied = 2 * different > filled and different > most_categories
+    is_nearly_unique = different > 0.9 * filled and different >= 10
+    if is_varied or is_nearly_unique:
+        return Kind.TEXT if mean_words >= 3 else Kind.IDENTIFIER
     return Kind.CATEGORY

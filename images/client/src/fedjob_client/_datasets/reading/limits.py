@@ -21,7 +21,7 @@ MAX_CELL_BYTES: Final = 1 << 17
 
 
 def upload_limit(size: int) -> int:
-    """Return the bytes that a file in a request may unpack to. A cell counts as 8."""
+    """Return the bytes that an upload of ``size`` bytes may unpack to. Readers count a cell as 8 bytes."""
     return max(64 << 20, 100 * size)
 
 

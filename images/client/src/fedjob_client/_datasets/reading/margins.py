@@ -3,6 +3,9 @@
 Spreadsheets often have these *margins*, and a row of sums would count as an extreme patient. The table reader drops a
 closing row only if its label, such as ``Mean``, and its numbers both fit the rows above. A row that only seems to be
 one is an error. ``data.parameters.subheader`` and ``footer`` override the guesses.
+
+A `Grid` is the file's raw cells, and a *place* is a column's position. A *figure* is a statistic of a column, such as
+its sum.
 """
 
 import math
@@ -27,7 +30,7 @@ _SAMPLE_ROWS: Final = 60
 _SAMPLE_COLUMNS: Final = 50
 _MAX_CLOSING: Final = 12
 _MIN_ROWS: Final = 5
-"""Of fewer rows, a figure equals a statistic by chance."""
+"""With fewer rows above it, a number may equal their statistic by chance."""
 _NUMBER: Final = re.compile(r"^-?[0-9]{1,30}([.,][0-9]+)?(e[-+]?[0-9]{1,2})?$")
 _UNIT: Final = re.compile(
     r"[(\[].*[)\]]|(in )?([kdcmμunpf]?(g|l|m|s|mol|eq|i?u|pa|hz|gy|cal|j|v|w)\^?[23]?|%|°[cf]?|mm ?hg|bpm|ppm|lbs?"
@@ -51,20 +54,20 @@ _FIGURES: Final[Mapping[str, Callable[[Array], Sequence[Any]]]] = {
 
 def without_margins(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
     """Return the examples among rows that are not empty; raise `DataError` if some only seem to be totals."""
-    units = _units(grid) if grid.header and settings.subheader != 0 else {}
+    may_have_units = grid.header and settings.subheader != 0
+    units = _units(grid) if may_have_units else {}
     for place, unit in units.items():
         grid = grid.changed(place, title=grid.facts_of(place).title or unit)
-    first = settings.subheader or int(bool(units))
-    if first:
-        note = (
-            "the row below the names is taken for units"
-            if units and first == 1
-            else "rows below the names are left out"
-        )
+    unit_rows = 1 if units else 0
+    subheader_rows = settings.subheader or unit_rows
+    if subheader_rows:
+        note = "rows below the names are left out"
+        if units and subheader_rows == 1:
+            note = "the row below the names is taken for units"
         notes.append(f"{note} (data.parameters.subheader)")
-    if first + (settings.footer or 0) >= grid.rows:
+    if subheader_rows + (settings.footer or 0) >= grid.rows:
         raise DataError("has no example between data.parameters.subheader and footer; lower them")
-    grid = _rows(grid, first, grid.rows)
+    grid = _rows(grid, subheader_rows, grid.rows)
     closing = settings.footer
     if closing is None:
         closing = _Ending(grid).closing_rows()
@@ -77,12 +80,12 @@ def without_margins(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
 def _rows(grid: Grid, start: int, end: int) -> Grid:
     if end - start == grid.rows:
         return grid
-    line_of = grid.line_of
+    line_of = grid.line_of  # a lambda that referred to `grid` would keep all its cells in memory
     return replace(grid, columns=[cells[start:end] for cells in grid.columns], line_of=lambda row: line_of(start + row))
 
 
 def _texts(grid: Grid, place: int, start: int, end: int) -> list[str]:
-    """Return some cells in lower case, with empty texts for gaps."""
+    """Return some cells in lower case, with empty texts for missing values."""
     texts = (text_of(cell).strip().lower() for cell in grid.columns[place][start:end].to_pylist())
     return ["" if text in GAPS else text for text in texts]
 
@@ -90,21 +93,22 @@ def _texts(grid: Grid, place: int, start: int, end: int) -> list[str]:
 def _units(grid: Grid) -> dict[int, str]:
     """Return the units by column, if the first row has them above numbers, and no value."""
     units = {}
-    others = 0
+    other_words = 0
     for place, cells in enumerate(grid.columns):
         first, *below = _texts(grid, place, 0, _SAMPLE_ROWS)
-        if first and (_NUMBER.match(first) or first in below):
+        if not first:
+            continue
+        is_value = _NUMBER.match(first) or first in below
+        if is_value:
             return {}
-        if (
-            first
-            and first not in GAPS_AMONG_NUMBERS
-            and 2 * sum(bool(_NUMBER.match(at)) for at in below) > sum(map(bool, below))
-        ):
-            if _UNIT.fullmatch(folded(first)):
-                units[place] = cells[0].as_py().strip(" ()[]")
-            else:
-                others += 1
-    return units if len(units) >= others else {}
+        is_above_numbers = 2 * sum(bool(_NUMBER.match(text)) for text in below) > sum(map(bool, below))
+        if first in GAPS_AMONG_NUMBERS or not is_above_numbers:
+            continue
+        if _UNIT.fullmatch(folded(first)):
+            units[place] = cells[0].as_py().strip(" ()[]")
+        else:
+            other_words += 1
+    return units if len(units) >= other_words else {}
 
 
 def _number(text: str) -> float:
@@ -112,11 +116,12 @@ def _number(text: str) -> float:
 
 
 def _decimals(text: str) -> int:
+    """Return the number of decimals without zeros at the end: 1 for 2.50."""
     return max(0, -int(Decimal(text.replace(",", ".")).normalize().as_tuple().exponent))
 
 
 def _equals(text: str, figure: float) -> bool:
-    """Return whether a number is a figure, as far as its digits go."""
+    """Return whether a figure, rounded to the decimals of a text, gives that text's number."""
     return math.isclose(_number(text), figure, rel_tol=1e-9, abs_tol=0.5001 * 10.0 ** -_decimals(text))
 
 
@@ -133,17 +138,17 @@ class _Ending:
         """Return the number of rows whose labels and figures both show that they are totals."""
         grid = self._grid
         most = min(_MAX_CLOSING, self._grid.rows - 2)
-        run = 0
-        while run < most and (self._label(-run - 1) or self._is_remark(-run - 1)):
-            run += 1
+        footer_start = 0  # from this row on, each has the label of a statistic, or is a remark
+        while footer_start > -most and (self._label(footer_start - 1) or self._is_remark(footer_start - 1)):
+            footer_start -= 1
         for row in range(-most, 0):
             label = self._label(row)
             if label and self._is_confirmed(row, label):
-                if row >= -run:
+                if row >= footer_start:
                     return -row
                 raise self._refusal(row)
-            # In a few rows, "average" may be a value that occurs once.
-            is_total = row >= -run and _TOTAL.fullmatch(label) and (label != "average" or grid.rows > 31)
+            may_be_rating = label == "average" and grid.rows <= 31  # in a small table, a value may occur only once
+            is_total = row >= footer_start and _TOTAL.fullmatch(label) and not may_be_rating
             if is_total or self._sums_up(row):
                 raise self._refusal(row)
         return 0
@@ -153,15 +158,18 @@ class _Ending:
             f"with the data set table, set data.parameters.footer to {-row} to end above it, or to 0 if it has data"
         )
         problem = f"seems to begin a row of totals; delete the row, or, {remedy}"
-        return self._grid.refusal(self._grid.rows + row, min(self._cells(row)), problem)
+        first_filled_place = min(self._cells(row))
+        return self._grid.refusal(self._grid.rows + row, first_filled_place, problem)
 
     def _cells(self, row: int) -> dict[int, str]:
+        """Return the filled cells of a row, by place."""
         return {place: column[row] for place, column in enumerate(self._columns) if column[row]}
 
     def _numbers(self, row: int) -> dict[int, str]:
         return {place: text for place, text in self._cells(row).items() if _NUMBER.match(text)}
 
     def _is_remark(self, row: int) -> bool:
+        """Return whether a row has one text and nothing else, as a footnote does."""
         return len(self._columns) > 1 and len(self._cells(row)) == 1 and not self._numbers(row)
 
     def _label(self, row: int) -> str:
@@ -170,13 +178,18 @@ class _Ending:
         label = re.sub(r" ?[(±].*", "", text).rstrip(":.= ")
         cells = self._grid.columns[place]
         is_known = any(re.fullmatch(pattern, label) for pattern in _FIGURES)
-        return label if is_known and pc.index(cells, cells[row]).as_py() == self._grid.rows + row else ""
+        if not is_known:
+            return ""
+        first_row_with_text = pc.index(cells, cells[row]).as_py()
+        return label if first_row_with_text == self._grid.rows + row else ""
 
     def _has_category(self, row: int) -> bool:
+        """Return whether a row repeats a word from above, such as "female", and so is an example."""
         words = self._cells(row).items() - self._numbers(row).items()
         return any(text in self._columns[place][:row] for place, text in words if text != _UNCALCULATED)
 
     def _above(self, place: int, row: int) -> Array:
+        """Return all numbers of a column above a row, without NaN and without huge ones that could overflow."""
         if place not in self._values:
             cells = self._grid.columns[place]
             if is_text(cells):
@@ -187,7 +200,7 @@ class _Ending:
         return np.asarray(values[np.abs(values) < 1e100])
 
     def _matches(self, row: int, figures: Callable[[Array], Sequence[Any]]) -> set[int]:
-        """Return the columns in which a row has a figure of the rows above it, if most have."""
+        """Return the places where a row has a figure of the rows above; none unless most of its numbers are such."""
         numbers = self._numbers(row)
         matching = set()
         for place, text in numbers.items():
@@ -196,13 +209,16 @@ class _Ending:
                 matching.add(place)
         return matching if 2 * len(matching) > len(numbers) else set()
 
-    def _is_ordinary(self, row: int) -> bool:
+    def _repeats_earlier_numbers(self, row: int) -> bool:
         return all(_number(text) in self._above(place, row) for place, text in self._numbers(row).items())
 
     def _is_confirmed(self, row: int, label: str) -> bool:
+        """Return whether the numbers of a row are the statistic that its label names."""
         # Max may be a name, and SD a state, whose small codes equal a figure by chance.
-        is_doubtful = len(label) <= 3 and label not in {"sum", "avg"} and (row == -1 or not self._label(row + 1))
-        if self._has_category(row) or (is_doubtful and self._is_ordinary(row)):
+        is_short_label = len(label) <= 3 and label not in {"sum", "avg"}
+        precedes_another_label = row < -1 and self._label(row + 1)
+        is_doubtful = is_short_label and not precedes_another_label
+        if self._has_category(row) or (is_doubtful and self._repeats_earlier_numbers(row)):
             return False
         return any(self._matches(row, figures) for pattern, figures in _FIGURES.items() if re.fullmatch(pattern, label))
 
@@ -210,27 +226,36 @@ class _Ending:
         """Return whether a row has sums or means, whatever its label. Some must be unlike any value above them."""
         if self._has_category(row):
             return False
-        cells = self._cells(row)
         numbers = self._numbers(row)
-        large = set()
-        fine = set()
-        is_short = any(
-            all(column[:row]) and at not in numbers and (at not in cells or _NUMBER.match(column[0]))
-            for at, column in enumerate(self._columns)
-        )
+        possible_sums = set()
+        has_unusual_decimals = False
+        is_incomplete = self._is_incomplete(row)
         for place, text in numbers.items():
             if text in self._columns[place][:row]:
                 continue
             above = list(filter(_NUMBER.match, self._columns[place][:row]))
-            if len(above) >= _MIN_ROWS and all(abs(_number(text)) > 2 * abs(_number(each)) for each in above):
-                large.add(place)
-            digits = _decimals(text)
-            if (is_short and digits > 3) or (
-                len(above) >= 4 * _MIN_ROWS and all(digits > _decimals(each) for each in above)
-            ):
-                fine.add(place)
-        if large and large & self._matches(row, lambda values: [values.sum()]):
+            if len(above) >= _MIN_ROWS and all(abs(_number(text)) > 2 * abs(_number(other)) for other in above):
+                possible_sums.add(place)
+            decimals = _decimals(text)
+            has_most_decimals = len(above) >= 4 * _MIN_ROWS and all(decimals > _decimals(other) for other in above)
+            if has_most_decimals or (is_incomplete and decimals > 3):
+                has_unusual_decimals = True
+        if possible_sums and possible_sums & self._matches(row, lambda values: [values.sum()]):
             return True
-        # A patient whose gap was filled with the mean has further values, of which whole ones prove nothing.
-        is_mean = fine and all(_decimals(text) or abs(_number(text)) > 9 for text in numbers.values())
-        return bool(is_mean) and self._matches(row, lambda values: [values.mean()]) == numbers.keys()
+        if not has_unusual_decimals:
+            return False
+        # A patient's missing value may have been filled with the mean, so all of the row's numbers have to be means.
+        # A code such as 1 equals its column's rounded mean by chance, and so speaks for a patient.
+        has_small_code = any(not _decimals(text) and abs(_number(text)) <= 9 for text in numbers.values())
+        return not has_small_code and self._matches(row, lambda values: [values.mean()]) == numbers.keys()
+
+    def _is_incomplete(self, row: int) -> bool:
+        """Return whether a column that is always filled above a row is empty there, or has a word for its number."""
+        cells = self._cells(row)
+        numbers = self._numbers(row)
+        for place, column in enumerate(self._columns):
+            if place in numbers or not all(column[:row]):
+                continue
+            if place not in cells or _NUMBER.match(column[0]):
+                return True
+        return False

@@ -16,7 +16,7 @@ from fedjob_client._datasets.reading.limits import check_limit
 Position: TypeAlias = tuple[int, int]
 """Row and column, from 0."""
 DENSE_CELLS: Final = 100_000
-"""A rectangle of this size costs nothing, however empty it is."""
+"""A sheet with a rectangle of at most this many cells is small enough to be read with all its empty rows."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -24,11 +24,15 @@ class Markup:
     """One sheet. Positions are those of the original file."""
 
     rows: Sequence[int] = range(1 << 32)
-    """The position of each row that calamine sees."""
+    """The position of each row that calamine sees. The default means that none was removed."""
     columns: Sequence[int] = range(1 << 32)
+    """The same for the columns."""
     merged: list[tuple[Position, Position]] = field(default_factory=list)
+    """The top left and the bottom right of each merged cell."""
     hidden: set[int] = field(default_factory=set)
+    """The rows that are hidden or filtered out."""
     uncalculated: list[Position] = field(default_factory=list)
+    """The formulas without a saved result."""
 
 
 def check_cells(cells: int, most: int) -> None:
@@ -41,6 +45,6 @@ def repacked(archive: zipfile.ZipFile, changed: Mapping[str, bytes]) -> bytes:
     """Return an archive with some parts replaced."""
     file = io.BytesIO()
     with zipfile.ZipFile(file, "w") as packed:
-        for name in dict.fromkeys(archive.namelist()):
+        for name in dict.fromkeys(archive.namelist()):  # a zip file may list a name twice
             packed.writestr(name, changed.get(name) or archive.read(name))
     return file.getvalue()

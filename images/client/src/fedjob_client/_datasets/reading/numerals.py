@@ -20,16 +20,19 @@ from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_client.data.dataset import Array
 
 _SAMPLE: Final = 1000
-_OTHER: Final = {".": ",", ",": "."}
+_OTHER_MARK: Final = {".": ",", ",": "."}
 _SPACERS: Final = " '\u00a0\u2009\u202f\u2019"
+"""Blanks and apostrophes, which may separate thousands."""
 _MINUS: Final = "\N{MINUS SIGN}"
-_SIGNS: Final = "%$€£¥"
+_UNIT_SIGNS: Final = "%$€£¥"
 _AMBIGUOUS: Final = r"^[-+]?[1-9]\d{0,2}[.,]\d{3}$"
 _NUMBER: Final = {
     mark: rf"^[-+]?((\d+|[1-9]\d{{0,2}}([{other}{_SPACERS}]\d{{3}})+)([{mark}]\d*)?|[{mark}]\d+)([eE][-+]?\d+)?$"
-    for mark, other in _OTHER.items()
+    for mark, other in _OTHER_MARK.items()
 }
-_NUMERAL: Final = rf"^[-+{_MINUS}{_SIGNS}{_SPACERS}.,]*\d[\d.,{_SPACERS}]*([eE][-+]?\d+)?[{_SIGNS}]?$"
+"""By decimal mark: the pattern of a well-formed number."""
+_NUMERAL: Final = rf"^[-+{_MINUS}{_UNIT_SIGNS}{_SPACERS}.,]*\d[\d.,{_SPACERS}]*([eE][-+]?\d+)?[{_UNIT_SIGNS}]?$"
+"""Anything that resembles a number, even ``1.2.3``."""
 _REMEDY: Final = "set data.parameters.decimal to the decimal mark, ',' or '.'"
 
 
@@ -43,16 +46,23 @@ def _match(texts: Arrow, pattern: str) -> Array:
 
 
 def _floats(texts: Arrow) -> Array | None:
+    """Return the numbers if pyarrow can read all texts as they are."""
     with suppress(pa.ArrowInvalid):
-        texts[:20].cast(pa.float64())  # a cast goes on after an error, slowly
+        texts[:20].cast(pa.float64())  # fail early: a cast of all cells would go on slowly after its first error
         return as_numpy(texts.cast(pa.float64()))
     return None
 
 
 def _shown_marks(texts: Arrow) -> set[str]:
     """Return the decimal marks without which some texts would be no numbers."""
-    point, comma = (_match(texts, _NUMBER[mark]) for mark in ".,")
-    return {mark for mark, needs in ((".", point & ~comma), (",", comma & ~point)) if needs.any()}
+    fits_point = _match(texts, _NUMBER["."])
+    fits_comma = _match(texts, _NUMBER[","])
+    marks = set()
+    if (fits_point & ~fits_comma).any():
+        marks.add(".")
+    if (fits_comma & ~fits_point).any():
+        marks.add(",")
+    return marks
 
 
 class Numerals:
@@ -63,12 +73,12 @@ class Numerals:
         self._decimal = settings.decimal
         self._notes = notes
         missing_values = settings.missing_values
-        self._gaps = (
-            GAPS | GAPS_AMONG_NUMBERS
-            if missing_values is None
-            else {fold(str(cell)) for cell in missing_values for fold in (folded, str.lower)}
-        )
-        self._codes = [float(key) for key in self._gaps if re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", key)]
+        if missing_values is None:
+            self._gaps = GAPS | GAPS_AMONG_NUMBERS
+        else:  # `is_gap` looks up folded texts, and `_parse` texts in lower case
+            declared = [str(cell) for cell in missing_values]
+            self._gaps = frozenset([*map(folded, declared), *map(str.lower, declared)])
+        self._gap_numbers = [float(key) for key in self._gaps if re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", key)]
         self._guesses_gaps = missing_values is None
 
     def read(self, place: int) -> Array | None:
@@ -81,12 +91,15 @@ class Numerals:
             if "inf" not in self._gaps:
                 raise self._grid.refusal(int(infinite.argmax()), place, "is not finite; correct or empty the cell")
             values = np.where(infinite, np.nan, values)
-        has_codes = self._codes and not self._grid.facts_of(place).is_converted
-        return np.where(np.isin(values, self._codes), np.nan, values) if has_codes else values
+        is_computed = self._grid.facts_of(place).is_converted  # then a value may equal a gap such as 999 by chance
+        if is_computed or not self._gap_numbers:
+            return values
+        return np.where(np.isin(values, self._gap_numbers), np.nan, values)
 
     def is_gap(self, text: str) -> bool:
         """Return whether a text among numbers stands for a gap."""
-        return not (key := folded(text)) or key in self._gaps
+        key = folded(text)
+        return not key or key in self._gaps
 
     def note_gaps(self) -> None:
         """Note that cells which are not empty were taken for gaps."""
@@ -96,55 +109,60 @@ class Numerals:
             )
 
     @cached_property
-    def _marks(self) -> set[str]:
+    def _marks_in_file(self) -> set[str]:
+        """The decimal marks that the first rows show, in any column."""
         rows = max(1, min(_SAMPLE, 100 * _SAMPLE // len(self._grid.columns)))
         texts = [text.strip() for cells in self._grid.columns if is_text(cells) for text in cells[:rows].to_pylist()]
         return _shown_marks(pa.array(texts, pa.string()))
 
     def _trusts_points(self, texts: Arrow) -> bool:
+        """Return whether a point in a column is its decimal mark, so that 1.234 is not a thousand."""
         if self._decimal:
             return self._decimal == "."
-        is_usual = "," not in self._marks and (bool(self._marks) or not self._grid.suggests_commas)
-        return is_usual or "." in _shown_marks(texts[:_SAMPLE])
+        file_has_commas = "," in self._marks_in_file if self._marks_in_file else self._grid.suggests_commas
+        return not file_has_commas or "." in _shown_marks(texts[:_SAMPLE])
 
     def _parse(self, place: int, cells: Arrow) -> Array | None:
         if (values := _floats(cells)) is not None and self._trusts_points(cells):
             return values
-        start = cells[:20]
-        if not all(
-            is_one or self.is_gap(text) or "inf" in text.lower()
-            for text, is_one in zip(start.to_pylist(), are_numerals(start), strict=True)
-        ):
-            return None
+        first_cells = cells[:20]  # they rule out most columns of words cheaply
+        for text, is_numeral in zip(first_cells.to_pylist(), are_numerals(first_cells), strict=True):
+            if not (is_numeral or self.is_gap(text) or "inf" in text.lower()):
+                return None
         trimmed = pc.utf8_trim_whitespace(cells)
-        is_gap = pc.is_in(
-            (pc.ascii_lower if self._guesses_gaps else pc.utf8_lower)(trimmed), pa.array(["", *self._gaps])
-        )
+        lower = pc.ascii_lower if self._guesses_gaps else pc.utf8_lower  # the usual gaps have only ASCII letters
+        is_gap = pc.is_in(lower(trimmed), pa.array(["", *self._gaps]))
         texts = pc.if_else(is_gap, None, trimmed)
         values = _floats(texts) if self._trusts_points(texts) else None
         if values is None:
             values = self._parse_local(place, texts)
-        if values is not None and pc.max(pc.binary_length(trimmed.filter(is_gap))).as_py():
+        if values is None:
+            return None
+        longest_gap = pc.max(pc.binary_length(trimmed.filter(is_gap))).as_py()
+        if longest_gap:
             self.note_gaps()
         return values
 
     def _parse_local(self, place: int, texts: Arrow) -> Array | None:
         """Read the notations that pyarrow does not know."""
-        mark = self._decimal or "".join(_shown_marks(texts[:_SAMPLE]))
+        mark = self._decimal or "".join(_shown_marks(texts[:_SAMPLE]))  # may be empty, or have both marks
         values = None
-        if mark != "." and not pc.any(pc.match_substring(texts, ".")).as_py():
+        if mark != "." and not pc.any(pc.match_substring(texts, ".")).as_py():  # the fast way, for numbers like 1,5
             values = _floats(pc.replace_substring(texts, ",", ".") if mark == "," else texts)
         if values is None:
             filled = as_numpy(texts.is_valid())
-            sign = next((sign for sign in _SIGNS if pc.all(pc.match_substring(texts, sign)).as_py()), None)
+            sign = next((sign for sign in _UNIT_SIGNS if pc.all(pc.match_substring(texts, sign)).as_py()), None)
             texts = pc.replace_substring(texts, _MINUS, "-")
             texts = pc.utf8_trim_whitespace(pc.replace_substring(texts, sign, "")) if sign else texts
             fits = {mark: _match(texts, pattern) | ~filled for mark, pattern in _NUMBER.items()}
             if not (fits["."] | fits[","]).all():
                 return None
             mark = self._mark(place, texts, fits)
-            texts = pc.replace_substring(pc.replace_substring_regex(texts, f"[{_OTHER[mark]}{_SPACERS}]", ""), ",", ".")
-            values = _floats(pc.binary_join_element_wise(texts, "e-2", "") if sign == "%" else texts)
+            texts = pc.replace_substring_regex(texts, f"[{_OTHER_MARK[mark]}{_SPACERS}]", "")
+            texts = pc.replace_substring(texts, ",", ".")
+            if sign == "%":  # 57e-2 is read exactly as 0.57 is, while a division would round again
+                texts = pc.binary_join_element_wise(texts, "e-2", "")
+            values = _floats(texts)
             if sign:
                 meaning = "has percentages, which are divided by 100" if sign == "%" else "is read without its currency"
                 self._notes.append(f"column {self._grid.name(place)!r} {meaning} (data.parameters.categorical)")
@@ -153,21 +171,28 @@ class Numerals:
         return values
 
     def _mark(self, place: int, texts: Arrow, fits: dict[str, Array]) -> str:
-        mark: str = self._decimal or ("," if fits[","].sum() > fits["."].sum() else ".")
+        """Return a column's decimal mark; raise `DataError`. ``fits`` says, by mark, which cells are numbers."""
+        likelier_mark = "," if fits[","].sum() > fits["."].sum() else "."
+        mark: str = self._decimal or likelier_mark
         if not fits[mark].all():
             reason = "data.parameters.decimal says" if self._decimal else "the column's other numbers have"
             problem = f"lacks the decimal mark {mark!r} that {reason}; write all numbers alike"
             raise self._grid.refusal(int(fits[mark].argmin()), place, problem)
         if self._decimal:
             return mark
-        doubtful = _match(texts, _AMBIGUOUS)
-        is_shown = not fits[_OTHER[mark]].all()
-        if not is_shown and doubtful.any() and len(self._marks) == 1:
-            (mark,) = self._marks
+        ambiguous = _match(texts, _AMBIGUOUS)
+        is_shown = not fits[_OTHER_MARK[mark]].all()
+        if not is_shown and ambiguous.any() and len(self._marks_in_file) == 1:
+            (mark,) = self._marks_in_file
             is_shown = True
-        if is_shown:  # only 1,234.5 or 1,234,567 shows that 1,234 is a thousand and not a slip
-            grouped = _match(texts, f"[{_OTHER[mark]}]")
-            doubtful = doubtful & grouped & ~(grouped & ~doubtful).any()
-        if doubtful.any():
-            raise self._grid.refusal(int(doubtful.argmax()), place, f"may have decimals or thousands; {_REMEDY}")
+        if is_shown:
+            # Among decimal points, 1,234 may still be a typing error. Only a cell such as 1,234.5 or 1,234,567 shows
+            # that the column groups thousands.
+            has_other_mark = _match(texts, f"[{_OTHER_MARK[mark]}]")
+            groups_thousands = (has_other_mark & ~ambiguous).any()
+            if groups_thousands:
+                return mark
+            ambiguous = ambiguous & has_other_mark
+        if ambiguous.any():
+            raise self._grid.refusal(int(ambiguous.argmax()), place, f"may have decimals or thousands; {_REMEDY}")
         return mark

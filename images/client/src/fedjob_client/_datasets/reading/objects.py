@@ -25,29 +25,36 @@ def text_of(value: object) -> str:
     """Return a value as a spreadsheet shows it."""
     if isinstance(value, float):
         return repr(float(value)).removesuffix(".0")
-    return "" if value is None else str(value).encode(errors="replace").decode()
+    if value is None:
+        return ""
+    return str(value).encode(errors="replace").decode()  # JSON can have lone surrogates, which pyarrow refuses
 
 
 def cells_of(values: Sequence[object], settings: FileFormat) -> Arrow:
     """Return a column as numbers if it has nothing else, otherwise as texts."""
-    others = [value for value in values if not isinstance(value, float) and value not in (None, "")]
-    if not others:
+    non_floats = [value for value in values if not isinstance(value, float) and value not in (None, "")]
+    if not non_floats:
         return pa.array([None if value == "" else value for value in values], pa.float64())
-    has_commas = settings.decimal == "," or any(_WITH_COMMA.search(str(value)) for value in others)
-    return pa.array(list(map(_without_mark if has_commas else text_of, values)), pa.string())
+    has_commas = settings.decimal == "," or any(_WITH_COMMA.search(str(value)) for value in non_floats)
+    # Beside texts such as 1,5, the point of a float would be taken for a separator of thousands.
+    as_text = _without_mark if has_commas else text_of
+    return pa.array([as_text(value) for value in values], pa.string())
 
 
 def _without_mark(value: object) -> str:
     """Write 2.5 as 25e-1, which is read alike with either decimal mark."""
     if not isinstance(value, float) or not math.isfinite(value):
         return text_of(value)
-    sign, digits, exponent = Decimal(text_of(value)).as_tuple()
-    return "-" * sign + "".join(map(str, digits)) + (f"e{exponent}" if exponent else "")
+    is_negative, digits, exponent = Decimal(text_of(value)).as_tuple()
+    sign = "-" if is_negative else ""
+    mantissa = sign + "".join(map(str, digits))
+    return f"{mantissa}e{exponent}" if exponent else mantissa
 
 
 def read_objects(rows: Sequence[Mapping[str, object]], settings: FileFormat) -> Grid:
-    """Return the cells of objects by name, where an absent name is a gap; raise `DataError`."""
-    keys = {name: name_key(name) for name in dict.fromkeys(name for row in rows for name in row)}
+    """Return the cells of objects by name, where an absent name is a missing value; raise `DataError`."""
+    all_names = dict.fromkeys(name for row in rows for name in row)
+    keys = {name: name_key(name) for name in all_names}  # "Age" and "age" have one key, and are one column
     names = {key: name for name, key in keys.items()}
     if not names:
         raise DataError("has no example; expected objects with a value for each column")

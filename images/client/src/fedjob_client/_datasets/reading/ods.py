@@ -18,12 +18,16 @@ _CELLS: Final = frozenset({"table:table-cell", "table:covered-table-cell"})
 
 
 def scan_ods(archive: zipfile.ZipFile, most_cells: int) -> tuple[dict[str, Markup], dict[str, bytes]]:
-    """Return the markup by sheet, and the parts to replace; raise `DataError` if the sheets are too large."""
+    """Return the findings by sheet, and the new content of the archive's files that have to change.
+
+    Raises `DataError` if the sheets are too large.
+    """
     xml = archive.read("content.xml")
     scan = _Scan(most_cells)
     scan.parser.Parse(xml, True)
-    pieces = [xml[start:end] for start, end in pairwise([0, *scan.empty_runs, len(xml)])]
-    compacted = b"".join([pieces[0], *(_REPEATED.sub(b"", piece, count=1) for piece in pieces[1:])])
+    # Each piece begins with an empty row that repeats, and loses that row's repeat count.
+    head, *pieces = [xml[start:end] for start, end in pairwise([0, *scan.empty_runs, len(xml)])]
+    compacted = b"".join([head, *(_REPEATED.sub(b"", piece, count=1) for piece in pieces)])
     return scan.markups, {"content.xml": compacted}
 
 
@@ -32,6 +36,8 @@ def _count(attributes: dict[str, str], name: str) -> int:
 
 
 class _Scan:
+    """The handlers of a streaming XML parser, with the sheet, row and column that it has reached."""
+
     def __init__(self, most_cells: int) -> None:
         self.parser = expat.ParserCreate()
         self.parser.StartElementHandler = self._start
@@ -39,53 +45,61 @@ class _Scan:
         self.markups: dict[str, Markup] = {}
         self.empty_runs: list[int] = []
         """Offsets of the empty rows that repeat; each is handed over as one row."""
-        self._room = most_cells
+        self._cells_left = most_cells
         self._markup = Markup()
-        self._rows = list[int]()
-        self._row = self._column = self._width = self._offset = 0
-        self._attributes = dict[str, str]()
-        self._is_filled = False
+        self._kept_rows = list[int]()
+        self._row = 0
+        self._column = 0
+        self._width = 0
+        self._row_offset = 0
+        self._row_attributes = dict[str, str]()
+        self._is_row_filled = False
 
     def _start(self, tag: str, attributes: dict[str, str]) -> None:
         if tag in _CELLS:
             self._cell(attributes)
         elif tag == "table:table-row":
-            self._attributes = attributes
-            self._offset = self.parser.CurrentByteIndex
+            self._row_attributes = attributes
+            self._row_offset = self.parser.CurrentByteIndex
             self._column = 0
-            self._is_filled = False
+            self._is_row_filled = False
         elif tag == "table:table":
-            self._room -= len(self._rows) * self._width  # calamine holds all sheets at once
-            self._rows = []
+            self._cells_left -= len(self._kept_rows) * self._width  # calamine holds all sheets at once
+            self._kept_rows = []
             self._row = 0
             self._width = 0
-            self._markup = self.markups[attributes.get("table:name", "")] = Markup(rows=self._rows)
+            self._markup = Markup(rows=self._kept_rows)  # the list grows as the rows are scanned
+            self.markups[attributes.get("table:name", "")] = self._markup
 
     def _cell(self, attributes: dict[str, str]) -> None:
-        here = self._row, self._column
+        row = self._row
+        column = self._column
         self._column += _count(attributes, "columns-repeated")
         has_value = any(name.startswith("office:") for name in attributes)
         if has_value or "table:formula" in attributes:
-            self._is_filled = True
+            self._is_row_filled = True
             self._width = max(self._width, self._column)
             down = _count(attributes, "rows-spanned")
             across = _count(attributes, "columns-spanned")
             if down * across > 1:
-                self._markup.merged.append((here, (here[0] + down - 1, here[1] + across - 1)))
+                bottom_right = (row + down - 1, column + across - 1)
+                self._markup.merged.append(((row, column), bottom_right))
             if not has_value:
-                self._markup.uncalculated.append(here)
+                self._markup.uncalculated.append((row, column))
 
     def _end(self, tag: str) -> None:
-        if tag == "text:p" and self._markup.uncalculated[-1:] == [(self._row, self._column - 1)]:
-            self._markup.uncalculated.pop()  # its result is an empty text, which has no type
+        current_cell = (self._row, self._column - 1)
+        if tag == "text:p" and self._markup.uncalculated[-1:] == [current_cell]:
+            # A paragraph shows that the formula has a result after all: an empty text, which has no value type.
+            self._markup.uncalculated.pop()
         if tag != "table:table-row":
             return
-        repeats = _count(self._attributes, "rows-repeated")
-        kept = repeats if self._is_filled else 1
+        repeats = _count(self._row_attributes, "rows-repeated")
+        kept = repeats if self._is_row_filled else 1
         if kept < repeats:
-            self.empty_runs.append(self._offset)
-        check_cells((len(self._rows) + kept) * self._width, self._room)
-        self._rows += range(self._row, self._row + kept)
-        if self._attributes.get("table:visibility", "visible") != "visible":
-            self._markup.hidden.update(self._rows[-kept:])
+            self.empty_runs.append(self._row_offset)
+        check_cells((len(self._kept_rows) + kept) * self._width, self._cells_left)
+        self._kept_rows += range(self._row, self._row + kept)
+        if self._row_attributes.get("table:visibility", "visible") != "visible":
+            self._markup.hidden.update(self._kept_rows[-kept:])
         self._row += repeats

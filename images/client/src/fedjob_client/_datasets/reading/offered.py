@@ -4,8 +4,9 @@ The policy may state each column's kind, unit and categories: its *terms*. Jobs 
 have been replaced since. So the table reader applies the terms, and refuses a column that contradicts them. The details
 may quote values, so they stay in the site's log.
 
-A *place* is a column's position. A column is *released* if the policy declares it to be an ordinary one, whatever it
-looks like. This module imports pyarrow.
+A `Grid` is the file's raw cells, which `Columns` reads as numbers or categories. A *place* is a column's position, and
+its *title* is the variable label or unit in the file. A column is *released* if the policy declares it to be an
+ordinary one, whatever it looks like. This module imports pyarrow.
 """
 
 import logging
@@ -61,7 +62,7 @@ def as_stated(cells: Columns, place: int, terms: ColumnTerms, *, is_released: bo
 def value_counts(column: Column, patients: Array | None) -> dict[str, int]:
     """Return the number of patients with each value of a column, by the value's key, in the order of the values."""
     if column.kind is Kind.CATEGORY:
-        is_filled = column.values >= 0
+        is_filled = column.values >= 0  # -1 is a missing value
         keys = column.levels
     else:
         is_filled = ~np.isnan(column.values)

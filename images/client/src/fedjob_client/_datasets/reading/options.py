@@ -2,7 +2,7 @@
 
 `FileFormat` comes from the user's ``data.parameters``, and overrides guesses such as the delimiter. `Wanted` comes from
 the calling code: it says which columns to read and how, and carries the restrictions of a site's policy. It names
-columns by their *keys*, which ignore letter case and blanks.
+columns by their *keys*, which ignore letter case and blanks. A *gap* is a missing value.
 """
 
 from collections.abc import Mapping
@@ -90,7 +90,8 @@ class Wanted:
     dates: frozenset[str] = frozenset()
     """Columns whose days are needed, if they have dates."""
     groups: frozenset[str] = frozenset()
-    """Columns of any kind of which only equal cells matter. They need not be in `only`, but must not be ignored."""
+    """Columns that are read only to tell which rows have equal cells, such as clusters. They may be of any kind, and
+    need not be in `only`, but must not be ignored. Not to be confused with `group`."""
     user: str | None = None
     """One of `groups` that has the ids of users. It is read only as `Table.users`."""
     nested: frozenset[str] = frozenset()
@@ -98,7 +99,8 @@ class Wanted:
     released: frozenset[str | int] | None = None
     """If set, only columns with these keys or positions may be used although they seem to identify rows."""
     trusts_names: bool = True
-    """False if `FileFormat.columns` is not from the file's owner. It then decides neither header nor kinds."""
+    """False if a job, and not the site, has set `FileFormat.columns`. Those names then do not help to find the header,
+    and cannot hide that a column has identifiers."""
     allows_short_rows: bool = False
     """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
     allows_idle_rules: bool = False
@@ -108,17 +110,18 @@ class Wanted:
     cell_remedy: str = ""
     """The advice for a word among numbers, for a reader who cannot change the settings."""
     offered: Mapping[str, ColumnTerms] | None = None
-    """If set, the file has to fit these terms, and no note or list of names tells of its other columns."""
+    """The columns that a site's policy offers. If set, the file has to fit their stated kinds and categories, and no
+    note or list of names tells of its other columns."""
     group: str | None = None
     """The column of the patient. It is read as `Table.patients`, even if it is ignored or not offered."""
     split: str | None = None
-    """The column of a given split. It is read only as `Table.split`, even if it is ignored or not offered."""
+    """The column with train or test. It is read only as `Table.split`, even if it is ignored or not offered."""
 
     def with_roles(self, group: Cell | None, split: Cell | None = None) -> "Wanted":
         """Return hints that also read the columns of the patient and of a given split, where these are named."""
         group_key = None if group is None else name_key(group)
         split_key = None if split is None else name_key(split)
-        names = {key for key in (group_key, split_key) if key and not key.isdecimal()}
+        names = {key for key in (group_key, split_key) if key and not key.isdecimal()}  # a number is a position
         return replace(self, group=group_key, split=split_key, expected=self.expected | names)
 
     def with_user(self, key: str | None) -> "Wanted":
@@ -134,6 +137,6 @@ class Wanted:
 
     def includes(self, key: str) -> bool:
         """Return whether a column is read."""
-        return (
-            key not in self.ignored and key not in (self.user, self.split) and (self.only is None or key in self.only)
-        )
+        if key in self.ignored or key in (self.user, self.split):
+            return False
+        return self.only is None or key in self.only

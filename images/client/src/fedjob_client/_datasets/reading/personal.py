@@ -3,7 +3,7 @@
 Some show it by their name or their values: names, postcodes, dates of birth (`personal_content`). Others only behave
 like an id (`stand_ins`, `second_ids`). A site withholds such columns when it drafts its offer to a federation, and the
 table reader keeps the clearest cases from jobs (`identifies_patients`). All functions are pure heuristics; the site's
-policy can overrule them.
+policy can overrule them. A column's *key* is its normalised name, and a category's *levels* are its distinct values.
 """
 
 import re
@@ -55,13 +55,13 @@ def has_names(column: Column) -> bool:
 
 def personal_content(column: Column) -> str | None:
     """Return a phrase such as "dates of birth" if a column's name or values seem personal; otherwise ``None``."""
-    words = _words(column.name)
-    largest = np.fmax.reduce(column.values, initial=0)
+    words = _words(column.name)  # "post code" for PostCode
+    largest = np.fmax.reduce(column.values, initial=0)  # ignores NaN; a category's values count its levels from 0
     if has_names(column) or _has_other_names(column):
         return "names"
     if _mostly_match(column, _CONTACT_VALUE):
         return "postcodes or contact details"
-    if _CONTACT.fullmatch(words) and largest > 1:  # not only whether a patient has one
+    if _CONTACT.fullmatch(words) and largest > 1:  # 0 and 1 would only say whether a patient has a phone, say
         return "postcodes or contact details"
     if _BIRTH.fullmatch(words) and largest > _LARGEST_MEASURE:
         return "dates of birth"
@@ -121,7 +121,7 @@ def has_id_form(column: Column) -> bool:
 
 
 def second_ids(columns: Mapping[str, Column], patients: Array) -> set[str]:
-    """Return the keys of the columns that give each of the known patients another long number."""
+    """Return the keys of the columns with one long number for each patient. ``patients`` has each row's patient."""
     patient_count = len(np.unique(patients))
     keys = set()
     for key, column in columns.items():
@@ -172,7 +172,7 @@ def stand_ins(columns: Mapping[str, Column]) -> set[str]:
         has_one_to_one_partner = (distinct_counts[determined] == distinct_count).any()
         if describes_people or (looks_like_id and has_one_to_one_partner):
             suspects.add(key)
-            # With few patients, their ages would pass for codes, and be listed.
+            # Among few patients, even the age has few values. It would pass for codes, and its values be published.
             suspects.update(keys[other] for other in varied if distinct_counts[other] <= MAX_CODES)
     return suspects
 

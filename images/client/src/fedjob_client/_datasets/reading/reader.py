@@ -3,7 +3,8 @@
 The file first becomes a *grid* of raw cells. `interpreted` then applies the rules of ``recode``, finds the patients,
 enforces a site's policy, and reads each column as numbers or categories. `FileFormat` has the user's overrides of the
 guesses, and `Wanted` says which columns the caller needs. A *place* is a column's position, and its *key* is its
-normalised name.
+normalised name. ``data.parameters.group`` names the column of the patient's id. *Codes* number a column's distinct
+values, one for each row, and ``notes`` collect the reader's guesses for the user.
 
 pyarrow starts a thread when it is imported, so this module leaves that until after a fork.
 """
@@ -20,7 +21,7 @@ from typing import TYPE_CHECKING
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.limits import check_limit
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.table import Table
+from fedjob_client._datasets.reading.table import Column, Table
 from fedjob_client._datasets.split_column import given_split
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
@@ -42,7 +43,8 @@ def read_table(source: Path | bytes, format: FileFormat, wanted: Wanted, *, name
     """Read a file or its content; raise `DataError`, which begins with ``name`` or the path."""
     from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
 
-    name = name or (str(source) if isinstance(source, Path) else "the file")
+    if not name:
+        name = str(source) if isinstance(source, Path) else "the file"
     notes: list[str] = []
     with naming(name):
         return interpreted(name, read_grid(source, format, wanted, notes), format, wanted, notes)
@@ -53,7 +55,7 @@ def table_of(rows: Sequence[Mapping[str, object]], format: FileFormat, wanted: W
     from fedjob_client._datasets.reading.objects import read_objects  # noqa: PLC0415
 
     with naming("inputs"):
-        return interpreted("inputs", read_objects(rows, format), format, wanted, [])
+        return interpreted("inputs", read_objects(rows, format), format, wanted, notes=[])
 
 
 @contextmanager
@@ -62,7 +64,8 @@ def naming(source: str) -> Iterator[None]:
     try:
         yield
     except DataError as error:
-        raise DataError(f"{source}: {str(error).removeprefix(f'{source}: ')}") from None
+        problem = str(error).removeprefix(f"{source}: ")
+        raise DataError(f"{source}: {problem}") from None
 
 
 def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
@@ -75,23 +78,69 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
 
     grid = recoded(grid, settings, wanted, notes)
     keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
-    used = _places(grid, keys, wanted)
-    places = {key: place for key, place in used.items() if wanted.includes(key)}
+    needed_places = _places(grid, keys, wanted)
+    places = {key: place for key, place in needed_places.items() if wanted.includes(key)}
+
     identifiers = roles.identifier_codes(grid, settings)
     grid, patients, likely_group = _with_patients(grid, identifiers, settings, wanted, notes)
     grid = with_names_as_identifiers(grid, places.values(), settings, wanted)
     grid = _as_offered(grid, places, settings, wanted)
+
+    # A job must not make an identifier usable: neither by declaring its kind, nor by renaming it.
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
-    check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
-    check(place for key, place in places.items() if key in kinds)
+    refuse_identifiers = partial(
+        refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric")
+    )
+    refuse_identifiers(place for key, place in places.items() if key in kinds)
     cells = Columns(grid, settings, notes, wanted.cell_remedy)
-    read = cells.read_all({place: kinds.get(key) for key, place in places.items()})
-    columns = dict(zip(places, read, strict=True))
+    typed_columns = cells.read_all({place: kinds.get(key) for key, place in places.items()})
+    columns = dict(zip(places, typed_columns, strict=True))
     if not wanted.trusts_names:
-        check(places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE)
+        refuse_identifiers(
+            places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE
+        )
     for key, place in places.items():
         if key in wanted.dates and columns[key].kind is Kind.DATE:
             columns[key] = replace(columns[key], days=cells.days(place))
+    _note_value_labels(grid, places, columns, notes)
+
+    split = None
+    likely_split = None
+    if wanted.split is not None:
+        has_policy = wanted.released is not None
+        place = roles.place_of(grid, wanted.split, "split", is_secret=has_policy)
+        split = given_split(wanted.split, cells.texts(place), source, grid.line_of)
+    elif (split_place := roles.likely_split(grid)) is not None:
+        likely_split = keys[split_place]
+    if wanted.group is not None:
+        # The named column replaces the guessed identifiers, except one by which patients seem to repeat.
+        place = keys.index(wanted.group)
+        rivals = {other: codes for other, codes in identifiers.items() if keys[other] == likely_group}
+        identifiers = {place: cells.groups(place), **rivals}
+    are_keys_positions = grid.header is None and not settings.columns  # then they reveal no withheld name
+    return Table(
+        source=source,
+        rows=grid.rows,
+        columns=columns,
+        keys=keys if are_keys_positions else tuple(filter(wanted.knows, keys)),
+        has_header=grid.header is not None,
+        notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
+        line_of=grid.line_of,
+        groups={key: cells.groups(place) for key, place in needed_places.items() if key in wanted.groups},
+        identifiers={keys[place]: codes for place, codes in identifiers.items() if keys[place] != wanted.user},
+        users=user_keys(grid, needed_places[wanted.user], settings) if wanted.user in needed_places else None,
+        verbatim=cells.texts(needed_places[wanted.verbatim]) if wanted.verbatim in needed_places else None,
+        patients=patients,
+        split=split,
+        likely_group=likely_group,
+        split_column=likely_split,
+    )
+
+
+def _note_value_labels(
+    grid: "Grid", places: Mapping[str, int], columns: Mapping[str, Column], notes: list[str]
+) -> None:
+    """Note the categories whose values are the labels of an SPSS, Stata or SAS file, and not its codes."""
     labelled = []
     for key, place in places.items():
         if grid.facts_of(place).is_labelled and columns[key].levels:
@@ -101,57 +150,36 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
             f"value labels are read as words, in the order of the alphabet: {shortened(labelled, 5)} "
             "(data.parameters.reference; for the codes, recode: {NAME: {codes: true}})"
         )
-    split = None
-    likely_split = None
-    if wanted.split is not None:
-        place = roles.place_of(grid, wanted.split, "split", is_secret=wanted.released is not None)
-        split = given_split(wanted.split, cells.texts(place), source, grid.line_of)
-    elif (split_place := roles.likely_split(grid)) is not None:
-        likely_split = keys[split_place]
-    if wanted.group is not None:
-        place = keys.index(wanted.group)
-        rivals = {at: codes for at, codes in identifiers.items() if keys[at] == likely_group}
-        identifiers = {place: cells.groups(place), **rivals}
-    return Table(
-        source=source,
-        rows=grid.rows,
-        columns=columns,
-        keys=keys if grid.header is None and not settings.columns else tuple(filter(wanted.knows, keys)),
-        has_header=grid.header is not None,
-        notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
-        line_of=grid.line_of,
-        groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
-        identifiers={keys[place]: codes for place, codes in identifiers.items() if keys[place] != wanted.user},
-        users=user_keys(grid, used[wanted.user], settings) if wanted.user in used else None,
-        verbatim=cells.texts(used[wanted.verbatim]) if wanted.verbatim in used else None,
-        patients=patients,
-        split=split,
-        likely_group=likely_group,
-        split_column=likely_split,
-    )
 
 
 def _with_patients(
     grid: "Grid", identifiers: Mapping[int, Array], settings: FileFormat, wanted: Wanted, notes: list[str]
 ) -> tuple["Grid", Array | None, str | None]:
-    """Return the grid that is judged by patient, `Table.patients` and `Table.likely_group`."""
+    """Find out which rows belong to one patient.
+
+    Returns:
+        The grid, in which a value counts once for each patient; a hash of each row's id, if ``group`` is set; and the
+        key of a column by which patients seem to have several rows, unless ``group`` shows that already.
+    """
     from fedjob_client._datasets.reading import roles  # noqa: PLC0415
 
-    is_member = wanted.released is not None or wanted.offered is not None
+    has_policy = wanted.released is not None or wanted.offered is not None
     patients = None
     if wanted.group is not None:
-        place = roles.place_of(grid, wanted.group, "group", is_secret=is_member)
+        place = roles.place_of(grid, wanted.group, "group", is_secret=has_policy)
         if wanted.includes(wanted.group) and wanted.group in wanted.numeric | wanted.categorical:
             raise DataError("the column of data.parameters.group can be neither an input nor the outcome; use another")
         patients = roles.patient_keys(grid, place, settings, notes)
         grid = roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
     likely = roles.likely_group(grid, identifiers, wanted.released or ())
-    if grid.patients is not None or likely is None or not roles.is_repeated(identifiers[likely]):
+    group_has_repeats = grid.patients is not None
+    if group_has_repeats or likely is None or not roles.is_repeated(identifiers[likely]):
         return grid, patients, None
-    if is_member:
+    if has_policy:
         _log.warning("by column %r, patients seem to have several rows; if so, name it as group", grid.name(likely))
-    if is_member and roles.means_person(grid, likely):  # even without group, a survey must not list their names
-        grid = roles.by_patient(grid, roles.patient_keys(grid, likely, settings, []))
+    if has_policy and roles.means_person(grid, likely):
+        # Counted by row, names that repeat would pass for a category, whose values leave the site.
+        grid = roles.by_patient(grid, roles.patient_keys(grid, likely, settings, notes=[]))
     return grid, patients, name_key(grid.name(likely))
 
 
@@ -163,9 +191,10 @@ def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, w
     if (offered := wanted.offered) is None:
         return grid
     grid = with_terms(grid, {place: offered[key] for key, place in places.items()})
-    cells = Columns(grid, settings, [])
+    cells = Columns(grid, settings, notes=[])
     for key, place in places.items():
         if offered[key].kind:
+            # A released column is one that the policy lets jobs use, even if it looks like an identifier.
             is_released = wanted.released is None or key in wanted.released
             check_terms(cells, place, key, offered[key], grid.patients, is_released=is_released)
     return grid
@@ -176,10 +205,13 @@ def _places(grid: "Grid", keys: Sequence[str], wanted: Wanted) -> dict[str, int]
     places: dict[str, int] = {}
     grouping = wanted.groups - wanted.ignored
     for place, key in enumerate(keys):
-        if (wanted.includes(key) or key in grouping) and places.setdefault(key, place) != place:
+        if not wanted.includes(key) and key not in grouping:
+            continue
+        if key in places:
             raise DataError(
                 f"the header{f' in line {grid.header}' if grid.header else ''} has the name {grid.name(place)!r} "
                 f"twice, in columns {places[key] + 1} and {place + 1}; rename one, or list it in data.parameters.ignore"
             )
+        places[key] = place
     check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
     return places

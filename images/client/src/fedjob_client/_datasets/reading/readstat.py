@@ -52,8 +52,8 @@ _TIMES: Final = {
         r"(TIME|TIMEAMPM|TOD|HHMM|MMSS|(IS|[EB])8601TM)[\d.]*": ("duration", DAY_SECONDS),
     },
 }
-"""By display format: the meaning of the numbers, and their steps in a day. pyreadstat knows fewer of them."""
-_SAS_OWN: Final = re.compile(r"\$?(BESTD?X?|CHAR|COMMAX?|DOLLARX?|EUROX?|NUMX|PERCENTN?|UPCASE|[DEFZ]|)")
+"""By display format: the meaning of the numbers, and their units per day. pyreadstat knows fewer of these formats."""
+_SAS_BUILT_IN_FORMAT: Final = re.compile(r"\$?(BESTD?X?|CHAR|COMMAX?|DOLLARX?|EUROX?|NUMX|PERCENTN?|UPCASE|[DEFZ]|)")
 _BATCH_CELLS: Final = 10_000_000
 """pyreadstat makes an object of each cell, so a large file is read some columns at a time."""
 
@@ -68,8 +68,8 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
     import pyreadstat  # noqa: PLC0415 - few jobs need it
 
     form = str(format_of(content))
-    program = _FORMATS[form][0]
-    options = {} if form == "por" else {"encoding": encoding}
+    program, _ = _FORMATS[form]
+    options = {} if form == "por" else {"encoding": encoding}  # read_por takes no encoding
     if form == "xport" and len(re.findall(rb"HEADER RECORD\*{7}MEMB", content)) > 1:
         raise DataError("has several data sets; export the one to use alone")
 
@@ -77,8 +77,9 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
         function = getattr(pyreadstat, f"read_{form}")
         return function(io.BytesIO(content), output_format="dict", disable_datetime_conversion=True, **options, **more)
 
+    metadata_options = {"user_missing": True} if form == "sav" else {}  # fills `missing_ranges`
     try:
-        metadata = read(metadataonly=True, **({"user_missing": True} if form == "sav" else {}))[1]
+        _, metadata = read(metadataonly=True, **metadata_options)
         cells = dict(_columns(read, metadata, most_bytes))
     except (pyreadstat.ReadstatError, pyreadstat.PyreadstatError, ValueError, IndexError) as error:
         remedy = "save it again, or set data.parameters.encoding, such as to Windows-1252"
@@ -88,39 +89,40 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
     if metadata.missing_ranges:
         notes.append("the codes that the file declares as missing are gaps")
     catalog = _catalog(path, encoding) if form == "sas7bdat" else {}
-    columns, facts = zip(
-        *(_described(name, each, metadata, program, catalog) for name, each in cells.items()), strict=True
-    )
+    described = [_described(name, column, metadata, program, catalog) for name, column in cells.items()]
+    columns, facts = zip(*described, strict=True)
     return Grid(names=[*cells], columns=columns, header=0, line_of=lambda row: row + 1, facts=dict(enumerate(facts)))
 
 
 def _columns(read: Callable[..., Any], metadata: Any, most_bytes: int) -> Iterator[tuple[str, Arrow]]:
+    """Yield the name and the cells of each column; raise `DataError` if there are too many rows."""
     names = metadata.column_names
     row_bytes = sum(max(8, width) for width in metadata.variable_storage_width.values())
     most_rows = min(most_bytes, 8 * MAX_PARQUET_CELLS) // max(row_bytes, 8)
-    step = max(1, _BATCH_CELLS // (metadata.number_rows or 1))
-    for start in range(0, len(names), step):
-        batch = read(usecols=names[start : start + step] if step < len(names) else None, row_limit=most_rows + 1)[0]
+    batch_width = max(1, _BATCH_CELLS // (metadata.number_rows or 1))
+    for start in range(0, len(names), batch_width):
+        batch_names = names[start : start + batch_width] if batch_width < len(names) else None  # None reads all
+        batch, _ = read(usecols=batch_names, row_limit=most_rows + 1)
         for name, values in batch.items():
             if len(values) > most_rows:
                 raise DataError(f"has more than {most_rows:,} rows, the limit for rows of this width; divide it")
             kind = metadata.readstat_variable_types[name]
             if kind == "string":
                 yield name, pa.array(values, pa.string()).fill_null("")
-            elif kind == "float":  # by way of its digits, 0.1 in 32 bits becomes the number that a text file gives
+            elif kind == "float":  # through its text, so that 0.1 in 32 bits becomes 0.1, and not 0.10000000149
                 yield name, pa.array(values, pa.float32()).cast(pa.string()).cast(pa.float64())
             else:
                 yield name, pa.array(values, pa.float64())
 
 
 def _catalog(path: Path | None, encoding: str | None) -> dict[str, Any]:
-    """Return the labels of each format in the catalogue beside a file."""
+    """Return the value labels by format, from the file in which SAS keeps them beside the table."""
     import pyreadstat  # noqa: PLC0415
 
     for file in filter(Path.is_file, map(Path, catalog_locations(str(path)))):
         try:
             with file.open("rb") as stream:
-                metadata = pyreadstat.read_sas7bcat(stream, encoding=encoding, output_format="dict")[1]
+                _, metadata = pyreadstat.read_sas7bcat(stream, encoding=encoding, output_format="dict")
         except (pyreadstat.ReadstatError, pyreadstat.PyreadstatError, ValueError) as error:
             remedy = "move it away, and name the codes in data.parameters.recode"
             raise DataError(f"its catalogue {file.name} cannot be read ({one_line(error)}); {remedy}") from None
@@ -128,32 +130,40 @@ def _catalog(path: Path | None, encoding: str | None) -> dict[str, Any]:
     return {}
 
 
-def _format_name(shown: str) -> str:
-    return shown.upper().rstrip("0123456789.")
+def _format_name(display_format: str) -> str:
+    """Return a format without its width: SEXF for sexf8."""
+    return display_format.upper().rstrip("0123456789.")
 
 
 def _described(
     name: str, cells: Arrow, metadata: Any, program: str, catalog: Mapping[str, Any]
 ) -> tuple[Arrow, _Facts]:
-    shown = metadata.original_variable_types.get(name) or ""
+    """Return a column with its dates and durations converted, and its metadata."""
+    display_format = metadata.original_variable_types.get(name) or ""
     facts = _Facts(title=metadata.column_names_to_labels.get(name) or "")
-    for pattern, (meaning, steps) in _TIMES[program].items():
-        if re.fullmatch(pattern, shown) and not is_text(cells):
-            days = as_numpy(cells) / steps
+    for pattern, (meaning, units_per_day) in _TIMES[program].items():
+        if re.fullmatch(pattern, display_format) and not is_text(cells):
+            days = as_numpy(cells) / units_per_day
             if meaning == "duration":
                 return pa.array(days, mask=np.isnan(days)), _DURATIONS
-            cells = _written(days + SERIALS[program][0]) if meaning == "date" else cells
+            if meaning == "date":  # a period, such as a quarter, keeps its numbers
+                epoch, _ = SERIALS[program]
+                cells = _iso_texts(days + epoch)
             return cells, replace(facts, kind=Kind.DATE)
     labels = metadata.variable_value_labels.get(name, {})
-    if program == "SAS" and not _SAS_OWN.fullmatch(format_name := _format_name(shown)):
+    if program == "SAS" and not _SAS_BUILT_IN_FORMAT.fullmatch(format_name := _format_name(display_format)):
         labels = catalog.get(format_name, {})
-        note = "has a format that is in no catalogue beside the file, so its codes are used"
-        facts = facts if labels else replace(facts, notes=(note,))
+        if not labels:
+            note = "has a format that is in no catalogue beside the file, so its codes are used"
+            facts = replace(facts, notes=(note,))
     return cells, replace(facts, labels={value_key(code): label for code, label in labels.items() if label.strip()})
 
 
-def _written(days: Array) -> Arrow:
+def _iso_texts(days: Array) -> Arrow:
     """Return dates as ISO 8601 writes them. One beyond the year 9999 is refused later, if it is needed."""
-    times = np.round(np.clip(np.nan_to_num(days), -3e6, 3e6) * (1000 * DAY_SECONDS)).astype(np.int64)
-    dates = pa.array(times, pa.timestamp("ms"), mask=np.isnan(days))
-    return (dates if (times % (1000 * DAY_SECONDS)).any() else dates.cast(pa.date32())).cast(pa.string()).fill_null("")
+    milliseconds = np.round(np.clip(np.nan_to_num(days), -3e6, 3e6) * (1000 * DAY_SECONDS)).astype(np.int64)
+    dates = pa.array(milliseconds, pa.timestamp("ms"), mask=np.isnan(days))
+    has_time_of_day = (milliseconds % (1000 * DAY_SECONDS)).any()
+    if not has_time_of_day:
+        dates = dates.cast(pa.date32())
+    return dates.cast(pa.string()).fill_null("")

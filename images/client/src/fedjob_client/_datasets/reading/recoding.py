@@ -4,6 +4,9 @@
 ``weight: {from: wt_lb, missing: [999], factor: 0.4536}`` renames a column, empties a code, and converts the unit. Input
 and result are a `Grid` of raw cells, in which a *place* is a column's position, and *facts* are its metadata. No rule
 can turn an identifier or a date into a usable column.
+
+*Value labels* are those of SPSS, Stata and SAS, such as "male" for the code 1. Names and values are compared by their
+*keys*, which ignore letter case and blanks. Yes and no have the keys of 1 and 0: `YES` and `NO`.
 """
 
 import math
@@ -28,21 +31,27 @@ from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind
 
 _SHARES: Final = {"Limit": 1.0, "Half": 0.5, "Sqrt2": math.sqrt(0.5), "Zero": 0.0, "Missing": math.nan}
-_DECIMAL_COMMA: Final = re.compile(r"-?\d+,(\d+)")
+"""By the choice for ``below`` or ``above``: the share of the limit that a cell such as ``<0.5`` becomes."""
+_DECIMAL_COMMA: Final = re.compile(r"-?\d+,(?P<decimals>\d+)")
 
 
 def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
     """Return the grid with the names and values that the job sees; raise `ClientError`."""
-    if settings.recode and not wanted.trusts_names:  # new names would turn the site's rules to other columns
+    job_renames_columns = not wanted.trusts_names
+    if settings.recode and job_renames_columns:  # new names would turn the site's rules to other columns
         raise RefusedError("data: the site recodes this table, so only its policy may set columns")
     rules = _by_place(grid, settings.recode, wanted)
-    for place in sorted({*rules, *(place for place, facts in grid.facts.items() if facts.labels)}):
+    labelled_places = [place for place, facts in grid.facts.items() if facts.labels]
+    for place in sorted({*rules, *labelled_places}):
         name, rule = rules.get(place, (grid.name(place), ColumnRule()))
         grid = grid.changed(place, rule=rule, rule_name=name)
         key = name_key(name)
-        may_group = key not in wanted.ignored and wanted.knows(key) and (key in wanted.groups or rule.missing)
-        if wanted.includes(key) or may_group or key in (wanted.group, wanted.split):
-            grid = _column(grid, place, settings, wanted, notes)
+        # A column that is no input may still tell which rows belong together, so its missing codes matter.
+        is_visible = key not in wanted.ignored and wanted.knows(key)
+        may_group = is_visible and (key in wanted.groups or rule.missing)
+        is_patient_or_split = key in (wanted.group, wanted.split)
+        if wanted.includes(key) or may_group or is_patient_or_split:
+            grid = _recoded_column(grid, place, settings, wanted, notes)
         if place in rules and wanted.includes(key):
             parts = ", ".join(rule.model_dump(by_alias=True, exclude_defaults=True))
             if parts:
@@ -51,13 +60,17 @@ def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) 
 
 
 def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> dict[int, tuple[str, ColumnRule]]:
-    keys = [name_key(grid.name(place)) for place in range(len(grid.columns) if rules else 0)]
+    """Return each rule with its name, by the place of the column that it reads; raise `ClientError`."""
+    if not rules:
+        return {}
+    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
     by_place: dict[int, tuple[str, ColumnRule]] = {}
     for name, rule in sorted(rules.items()):
         source = name_key(name if rule.source is None else rule.source)
         where = f"data.parameters.recode.{name}"
         if source not in keys:
-            if wanted.allows_idle_rules or not wanted.knows(name_key(name)):
+            is_withheld = not wanted.knows(name_key(name))
+            if wanted.allows_idle_rules or is_withheld:
                 continue
             if wanted.offered is not None:
                 problem = f"the site's offer names {name_key(name)}, whose column the file lacks"
@@ -69,7 +82,8 @@ def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> di
         if keys.count(source) > 1:
             raise DataError(f"has two columns {source!r} for {where}; name all in data.parameters.columns")
         if (place := keys.index(source)) in by_place:
-            raise DataError(f"{where} and the rule for {by_place[place][0]!r} both read column {source!r}; join them")
+            other_name, _ = by_place[place]
+            raise DataError(f"{where} and the rule for {other_name!r} both read column {source!r}; join them")
         by_place[place] = name, rule
     return by_place
 
@@ -87,12 +101,13 @@ def _renamed(grid: Grid, new: Mapping[int, str]) -> Grid:
     return replace(grid, names=[new.get(place, name) for place, name in enumerate(names)])
 
 
-def _column(grid: Grid, place: int, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
+def _recoded_column(grid: Grid, place: int, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
+    """Return the grid with one column's labels and rule applied."""
     rule = grid.facts_of(place).rule
     name = grid.facts_of(place).rule_name
     original = grid
     key = name_key(name)
-    terms = (wanted.offered or {}).get(key)
+    terms = (wanted.offered or {}).get(key)  # the statement of the site's policy about this column
     # The policy's kind decides between codes and labels, so that its categories mean the same in every job.
     if terms and terms.kind:
         wants_numbers = terms.kind is Kind.NUMBER
@@ -101,14 +116,18 @@ def _column(grid: Grid, place: int, settings: FileFormat, wanted: Wanted, notes:
     converts = bool(rule.below or rule.above or rule.factor != 1 or rule.shift)
     grid = _replaced(original, place, settings, uses_labels=True)
     kind = Kind.DATE if rule.dates or rule.last_year else None
-    with suppress(DataError):  # it is raised again if the rest of the rule does not help
-        kind = kind or Columns(grid, settings, []).read(place).kind
-    if rule.codes or ((wants_numbers or converts) and _has_words(grid, place)):
+    with suppress(DataError):  # a cell such as <0.5 fails here; if it is not converted below, it fails again later
+        kind = kind or Columns(grid, settings, notes=[]).read(place).kind
+    needs_codes = (wants_numbers or converts) and _has_words(grid, place)
+    if rule.codes or needs_codes:
         grid = _replaced(original, place, settings, uses_labels=False)
     if converts:
         # Notes and errors must not tell the file's own name of an offered column.
-        names = [name if at == place else grid.name(at) for at in range(len(grid.columns))] if terms else grid.names
-        grid = replace(_converted(replace(grid, names=names), place, settings, notes), names=grid.names)
+        names = grid.names
+        if terms:
+            names = [name if other == place else grid.name(other) for other in range(len(grid.columns))]
+        converted = _converted(replace(grid, names=names), place, settings, notes)
+        grid = replace(converted, names=grid.names)
     # An identifier stays one under another name or unit, or as a code.
     return grid.changed(place, kind=kind) if kind in UNUSABLE else grid
 
@@ -117,58 +136,80 @@ def _has_words(grid: Grid, place: int) -> bool:
     """Return whether the labels are neither numbers nor yes and no, whichever of them occur at this site."""
     facts = grid.facts_of(place)
     keys = {key_among(value_key(label), (YES, NO)) for label in facts.labels.values()} - GAPS
-    return facts.is_labelled and not (keys >= {YES, NO} or all(map(is_number, keys)))
+    are_answers = keys >= {YES, NO}
+    return facts.is_labelled and not are_answers and not all(map(is_number, keys))
 
 
 def _key(text: str, settings: FileFormat) -> str:
+    """Return the key of a cell, with 1,5 as 1.5. Since 1,500 may be thousands, it needs ``decimal`` to be set."""
     match = _DECIMAL_COMMA.fullmatch(text.strip())
-    return value_key(text.replace(",", ".") if match and (settings.decimal == "," or len(match[1]) != 3) else text)
+    has_decimal_comma = match and (settings.decimal == "," or len(match["decimals"]) != 3)
+    return value_key(text.replace(",", ".") if has_decimal_comma else text)
 
 
 def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool) -> Grid:
-    """Apply ``missing`` and ``values``, which may name a code or its label; then the labels, if all others have one."""
+    """Apply ``missing`` and ``values``. With ``uses_labels``, the other codes become their labels, if all have one."""
     facts = grid.facts_of(place)
     cells = grid.columns[place]
     rule = facts.rule
     labels = facts.labels
     if not (labels or rule.values or rule.missing):
         return grid
-    new: dict[str, Cell] = {value_key(cell): "" for cell in settings.missing_values or () if labels}
-    new |= {_key(old, settings): value for old, value in rule.values.items()}
-    new |= {_key(str(cell), settings): "" for cell in rule.missing}
     distinct_cells, codes = distinct(cells)
     texts = distinct_cells.to_pylist()
     keys = [_key(text, settings) for text in texts]
-    # With 1 for no and 2 for yes, the keys of codes and labels coincide; so labels are matched as they are spelt.
-    spelt = {_answer(old): value for old, value in (*rule.values.items(), *((cell, "") for cell in rule.missing))}
-    if labels:
-        new = {key: value for key, value in new.items() if key not in (YES, NO) or key in spelt}
-    by_label = {key: spelt.get(_answer(label)) for key, label in labels.items() if not is_number(_answer(label))}
-    replacements = [new.get(key, by_label.get(key)) for key in keys]
-    # Rules for AA, Aa and aa have one key.
-    words = (labels.get(key, text).strip() for key, text in zip(keys, texts, strict=True))
-    replacements = [
-        value if value in (None, "") or is_number(value_key(word)) else rule.values.get(word, value)
-        for word, value in zip(words, replacements, strict=True)
-    ]
-    rest = {key for key, value in zip(keys, replacements, strict=True) if key and value is None}
-    is_labelled = uses_labels and len(labels) > 1 and bool(rest) and rest <= labels.keys()
-    kept = texts if is_text(cells) else [float(text) if text else "" for text in texts]
-    kept = [labels.get(key, "") for key in keys] if is_labelled else kept
+    replacements = _replacements(texts, keys, rule, labels, settings)
+    unreplaced = {key for key, value in zip(keys, replacements, strict=True) if key and value is None}
+    all_have_labels = bool(unreplaced) and unreplaced <= labels.keys()
+    is_labelled = uses_labels and len(labels) > 1 and all_have_labels
+    kept = texts
+    if is_labelled:
+        kept = [labels.get(key, "") for key in keys]
+    elif not is_text(cells):
+        kept = [float(text) if text else "" for text in texts]
     values = [old if value is None else _cell(value, cells) for old, value in zip(kept, replacements, strict=True)]
     notes = facts.notes
-    if uses_labels and not is_labelled and not rest.isdisjoint(labels):
+    if uses_labels and not is_labelled and not unreplaced.isdisjoint(labels):
         notes += ("has labels for only some values, so its codes are used; list those that mean a gap as missing",)
     return grid.changed(place, cells_of(values, settings).take(codes), is_labelled=is_labelled, notes=notes)
 
 
-def _answer(cell: Cell) -> str:
+def _replacements(
+    texts: list[str], keys: list[str], rule: ColumnRule, labels: Mapping[str, str], settings: FileFormat
+) -> list[Cell | None]:
+    """Return the new value for each text: "" if it is missing, ``None`` if it stays. Rules name codes or labels."""
+    by_code: dict[str, Cell] = {}
+    if labels:
+        by_code = {value_key(cell): "" for cell in settings.missing_values or ()}
+    by_code |= {_key(old, settings): value for old, value in rule.values.items()}
+    by_code |= {_key(str(cell), settings): "" for cell in rule.missing}
+
+    # If a file has 1 for no and 2 for yes, a rule for "yes" must not hit the code 1, although both have one key.
+    by_spelling: dict[str, Cell] = {_spelt_key(old): value for old, value in rule.values.items()}
+    by_spelling |= {_spelt_key(cell): "" for cell in rule.missing}
+    if labels:
+        by_code = {key: value for key, value in by_code.items() if key not in (YES, NO) or key in by_spelling}
+    label_keys = {code: _spelt_key(label) for code, label in labels.items()}
+    by_label = {code: by_spelling.get(key) for code, key in label_keys.items() if not is_number(key)}
+
+    replacements: list[Cell | None] = []
+    for key, text in zip(keys, texts, strict=True):
+        value = by_code.get(key, by_label.get(key))
+        word = labels.get(key, text).strip()
+        if value not in (None, "") and not is_number(value_key(word)):
+            value = rule.values.get(word, value)  # the rules for AA, Aa and aa have one key, so the exact one wins
+        replacements.append(value)
+    return replacements
+
+
+def _spelt_key(cell: Cell) -> str:
     """Return the key of a value, but keep yes and no apart from 1 and 0."""
     key = value_key(cell)
     return {YES: "yes", NO: "no"}.get(key, key) if str(cell).strip().isalpha() else key
 
 
 def _cell(value: Cell, among: Arrow) -> str | float:
+    """Return a rule's value as a cell of a column. Among texts, 2.5 is 25e-1, which suits either decimal mark."""
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, str):
@@ -190,7 +231,7 @@ def _converted(grid: Grid, place: int, settings: FileFormat, notes: list[str]) -
     values = Columns(grid.changed(place, cells), settings, notes).read(place, Kind.NUMBER).values * shares
     keeps_unit = rule.factor == 1 and not rule.shift
     if not keeps_unit:
-        # 57 times 0.01 has to equal the 0.57 of another site, or of a break.
+        # Rounded to 15 digits, 57 times 0.01 equals the 0.57 of another site, and not 0.5700000000000001.
         numbers, codes = np.unique(values, return_inverse=True)
         values = np.array([float(f"{number * rule.factor + rule.shift:.15g}") for number in numbers.tolist()])[codes]
     title = facts.title if keeps_unit else ""

@@ -64,7 +64,7 @@ def _refuse_former_name(grid: Grid, key: str, parameter: str) -> None:
 
 def patient_keys(grid: Grid, place: int, form: FileFormat, notes: list[str]) -> Array:
     """Return a hash of each row's id, the same in every export; raise `DataError` if many rows have none."""
-    lacks_id = Columns(grid, form, []).groups(place) < 0
+    lacks_id = Columns(grid, form, notes=[]).groups(place) < 0  # `groups` returns the codes
     if lacks_id.mean() > MAX_WITHOUT_ID:
         raise DataError(
             f"more than {MAX_WITHOUT_ID:.0%} of the rows have no id in the column of data.parameters.group, first in "
@@ -92,7 +92,7 @@ def by_patient(grid: Grid, patients: Array) -> Grid:
 
 def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
     """Return the codes of each column that seems to identify patients, by its position."""
-    reader = Columns(grid, form, [])
+    reader = Columns(grid, form, notes=[])
     identifiers = {}
     for place in range(len(grid.columns)):
         codes = _named_codes(reader, grid, place)
@@ -103,11 +103,12 @@ def identifier_codes(grid: Grid, form: FileFormat) -> dict[int, Array]:
 
 def _named_codes(reader: Columns, grid: Grid, place: int) -> Array | None:
     """Return the codes of a column if its name says that it identifies patients, and its values agree."""
-    codes = reader.patients(place)
+    codes = reader.patients(place)  # for the usual names, such as patient_id
     if codes is not None:
         return codes
     names_patients = _is_named(grid, place, _PERSON_NAME) or _is_named(grid, place, _PATIENT_INDEX)
-    if not names_patients or grid.facts_of(place).has_uncalculated:
+    has_formulas_without_result = grid.facts_of(place).has_uncalculated
+    if not names_patients or has_formulas_without_result:
         return None
     codes = reader.groups(place)
     if _distinct_count(codes) <= 2:  # two values may be patients and controls
@@ -125,7 +126,7 @@ def _unnamed_codes(grid: Grid, form: FileFormat, named: Mapping[int, Array]) -> 
     place = unnamed_id(grid, form)
     if place is None:
         return {}
-    codes = Columns(grid, form, []).groups(place)
+    codes = Columns(grid, form, notes=[]).groups(place)
     for named_place, named_codes in named.items():
         if not is_repeated(named_codes) or _is_named(grid, named_place, _PERSON_NAME):
             continue
@@ -155,7 +156,7 @@ def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collect
             person_ids.append(place)
         elif is_repeated(codes) and not is_category:
             repeating_ids.append(place)
-    # There are fewer patients than stays or samples.
+    # There are fewer patients than stays or samples, so the id with the fewest values wins.
     candidates = person_ids or repeating_ids
     return min(candidates, key=lambda place: _distinct_count(identifiers[place]), default=None)
 

@@ -46,7 +46,8 @@ class Table:
     columns: Mapping[str, Column]
     """By key, in the order of the file, without those that are ignored."""
     keys: tuple[str, ...]
-    """Keys of all columns in the order of the file, also of ignored ones; with an offer, only its names."""
+    """Keys of all columns in the order of the file, also of ignored ones. If the site's policy lists the columns that
+    it offers, other names are left out."""
     has_header: bool
     notes: tuple[str, ...]
     """Each guess, with the parameter that overrides it. They quote neither cells nor the file's name."""
@@ -63,9 +64,10 @@ class Table:
     patients: Array | None = None
     """For `Wanted.group`: a hash of each row's id."""
     split: GivenSplit | None = None
-    """For `Wanted.split`."""
+    """For `Wanted.split`: the file's own division into training and held-out rows."""
     likely_group: str | None = None
-    """The key of a column by which patients seem to have several rows, although by `patients` none has."""
+    """The key of a column that seems to be the patient's id, and repeats. It is set only if `patients` is absent or
+    shows no repeats, so that the site can be told to name this column instead."""
     split_column: str | None = None
     """Without `Wanted.split`: the key of a column that seems to state a split, even an ignored one."""
     warnings: tuple[str, ...] = ()

@@ -21,11 +21,12 @@ CONTENTS: Final = {
     Kind.IDENTIFIER: "identifiers",
     Kind.TEXT: "free text",
 }
+"""The words for each kind of column in messages."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ColumnTerms:
-    """The content of a column after its rule; ``None`` where the policy does not say."""
+    """The content of a column after any recoding; ``None`` where the policy does not say."""
 
     kind: Kind | None = None
     unit: str | None = None
@@ -34,6 +35,9 @@ class ColumnTerms:
     """A value with fewer rows need not be among the categories."""
 
     def unlisted(self, rows: Mapping[str, int]) -> list[str]:
-        """Return the values that contradict the categories, given the rows by the key of each value."""
-        listed = {key_among(value_key(name), rows) for name in self.categories or rows}
-        return [key for key, count in rows.items() if count >= self.rare_below and key_among(key, listed) not in listed]
+        """Return the values that contradict the categories, given the number of rows for each normalised value."""
+        names = self.categories or rows  # without stated categories, every value counts as listed
+        # `key_among` matches short answers with long ones, such as "y" with "yes". Either side may have the short one.
+        listed = {key_among(value_key(name), rows) for name in names}
+        frequent = [key for key, count in rows.items() if count >= self.rare_below]
+        return [key for key in frequent if key_among(key, listed) not in listed]

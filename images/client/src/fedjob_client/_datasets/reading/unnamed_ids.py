@@ -1,11 +1,10 @@
 """Recognise the column of the patient by its cells, whatever its name. Imports pyarrow.
 
-Hospitals and diagnoses also have codes that fix other columns. A short code therefore counts only if it fixes something
-that belongs to a person, such as the sex.
+The reader asks here when no column has a name such as ``patient_id``: a site's limits count patients, so it has to
+notice repeated visits. One column *fixes* another if rows with the same code nearly always agree in the other.
 
-One column *fixes* another if rows with the same code nearly always agree in the other. The reader asks here when no
-column has a name such as ``patient_id``: a site's limits count patients, so it has to notice repeated visits. A *place*
-is a column's position.
+Hospitals and diagnoses also have codes that fix other columns. A short code therefore counts only if it fixes a
+*trait*: something that belongs to a person, such as the sex. A *place* is a column's position.
 """
 
 import re
@@ -37,7 +36,9 @@ _MIN_VARIETY: Final = 0.2
 """A column in which two random rows differ less often is constant for most patients by chance."""
 _MANY_VALUES: Final = 10
 _LONG_ID: Final = 6
+"""The fewest characters of a long code."""
 _USUAL_ROWS: Final = 20
+"""With more rows for each code on average, only a trait shows that the codes are patients."""
 _CODE: Final = re.compile(r"(?=.*[0-9])\w[\w/-]{0,63}|[0-9]{3}[0-9 ]{1,20}")
 _TRAIT: Final = re.compile(r"(.* )?(sex|gender|geschlecht)( cd| code)?|height( cm| m| in)?")
 _MEASURE: Final = re.compile(r"(.* )?(age|year|days?|time|weight|income|salary|costs?)( .*)?")
@@ -47,6 +48,7 @@ _SEXES: Final = ({"f", "m"}, {"w", "m"}, {"female", "male"})
 def unnamed_id(grid: Grid, form: FileFormat) -> int | None:
     """Return the position of a column with many repeated codes, within each of which other columns are constant."""
     grid = replace(grid, columns=[cells[:_SAMPLE_ROWS] for cells in grid.columns])
+    # A workbook's formulas without a result cannot be read.
     places = [place for place in range(len(grid.columns)) if not grid.facts_of(place).has_uncalculated]
     traits = {place for place in places if _is_trait(grid, place)}
     long_codes = {place for place in places if _code_length(grid, place) >= _LONG_ID}
@@ -55,21 +57,22 @@ def unnamed_id(grid: Grid, form: FileFormat) -> int | None:
     candidates = list(islice(plausible, _MAX_CANDIDATES))
     if not candidates:
         return None
-    cells = Columns(grid, form, [])
-    codes = {place: cells.groups(place) for place in places}
-    ids = [place for place in candidates if _fixes_patients(place, codes, traits, is_long=place in long_codes)]
+    reader = Columns(grid, form, notes=[])
+    groups = {place: reader.groups(place) for place in places}  # equal cells share a number from 0; -1 if missing
+    ids = [place for place in candidates if _fixes_patients(place, groups, traits, is_long=place in long_codes)]
     if not ids:
         return None
     # The number of a stay has far more values than the patient's, and a measurement at baseline slightly fewer.
-    fewest = min(codes[place].max() for place in ids)
-    coarsest = [place for place in ids if NEARLY_ALL * codes[place].max() <= fewest]
-    return max(coarsest, key=lambda place: codes[place].max())
+    # So take the column with the most values among those that have nearly the fewest.
+    fewest = min(groups[place].max() for place in ids)
+    coarsest = [place for place in ids if NEARLY_ALL * groups[place].max() <= fewest]
+    return max(coarsest, key=lambda place: groups[place].max())
 
 
 def _texts(grid: Grid, place: int, rows: int) -> set[str]:
     """Return the different filled cells among the first rows of a column."""
-    texts = distinct(grid.columns[place][:rows])[0].to_pylist()
-    return {text.strip().lower().removesuffix(".0") for text in texts} - GAPS - {""}
+    texts, _ = distinct(grid.columns[place][:rows])
+    return {text.strip().lower().removesuffix(".0") for text in texts.to_pylist()} - GAPS - {""}
 
 
 def _is_trait(grid: Grid, place: int) -> bool:
@@ -95,35 +98,46 @@ def _may_be_id(grid: Grid, place: int) -> bool:
     texts = _texts(grid, place, grid.rows)
     if not MAX_LISTED < len(texts) <= grid.rows - _MIN_REPEATS:
         return False
-    if not all(text.isdecimal() and _CODE.fullmatch(text) for text in texts):
+    are_numbers = all(text.isdecimal() and _CODE.fullmatch(text) for text in texts)
+    if not are_numbers:
         return True
     numbers = np.array([float(text) for text in texts])
-    is_numbering = np.ptp(numbers) < 2 * len(numbers)
-    return bool(place == 0 or is_numbering or np.median(numbers) >= 10_000) and not are_compact_dates(numbers)
+    is_numbering = np.ptp(numbers) < 2 * len(numbers)  # they fill over half of their range
+    are_too_large_for_measurements = np.median(numbers) >= 10_000
+    looks_like_id = place == 0 or is_numbering or are_too_large_for_measurements
+    return bool(looks_like_id) and not are_compact_dates(numbers)
 
 
-def _fixes_patients(place: int, codes: Mapping[int, Array], traits: Collection[int], *, is_long: bool) -> bool:
+def _fixes_patients(place: int, groups: Mapping[int, Array], traits: Collection[int], *, is_long: bool) -> bool:
     """Return whether the columns that are constant for each value of one column seem to describe a patient."""
-    ids = codes[place]
-    _, starts, groups = np.unique(ids, return_index=True, return_inverse=True)
-    later_rows = np.flatnonzero((starts[groups] != np.arange(len(ids))) & (ids >= 0))
-    first_rows = starts[groups[later_rows]]
-    if (ids >= 0).mean() < NEARLY_ALL:
+    ids = groups[place]
+    _, first_row_of_id, id_of_row = np.unique(ids, return_index=True, return_inverse=True)
+    has_id = ids >= 0
+    # Pair each later row of an id with its first: the ids 5, 5, 8, 5 pair the rows 1 and 3 with row 0.
+    is_later = first_row_of_id[id_of_row] != np.arange(len(ids))
+    later_rows = np.flatnonzero(is_later & has_id)
+    first_rows = first_row_of_id[id_of_row[later_rows]]
+    if has_id.mean() < NEARLY_ALL:
         return False
-    fixed = [other for other in codes if other != place and _is_fixed(codes[other], first_rows, later_rows)]
-    if not any(codes[other].max() >= _MANY_VALUES for other in fixed):  # a survey's weight fixes sex and race
+    fixed = [other for other in groups if other != place and _is_fixed(groups[other], first_rows, later_rows)]
+    fixes_varied_column = any(groups[other].max() >= _MANY_VALUES for other in fixed)
+    if not fixes_varied_column:  # a sampling weight fixes sex and race too, but no column with many values
         return False
     if any(other in traits for other in fixed):
         return len(fixed) >= 2
-    return is_long and not traits and len(fixed) >= 3 and len(ids) <= _USUAL_ROWS * len(starts)
+    if traits:  # the patient's id would have fixed one
+        return False
+    has_few_rows_per_id = len(ids) <= _USUAL_ROWS * len(first_row_of_id)
+    return is_long and len(fixed) >= 3 and has_few_rows_per_id
 
 
-def _is_fixed(codes: Array, first_rows: Array, later_rows: Array) -> bool:
+def _is_fixed(groups: Array, first_rows: Array, later_rows: Array) -> bool:
     """Return whether a column varies, but hardly ever between these pairs of rows."""
-    first = codes[first_rows]
-    later = codes[later_rows]
+    first = groups[first_rows]
+    later = groups[later_rows]
     are_filled = (first >= 0) & (later >= 0)
     if are_filled.sum() < _MIN_REPEATS or (first != later)[are_filled].mean() > _MAX_SLIPS:
         return False
     shares = np.bincount(later[are_filled]) / are_filled.sum()
-    return bool(1 - shares @ shares >= _MIN_VARIETY)
+    chance_to_differ = 1 - shares @ shares  # for two random rows
+    return bool(chance_to_differ >= _MIN_VARIETY)

@@ -18,23 +18,26 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 
 _WHOLE: Final = re.compile(r"^(-?\d+)\.0$")
+"""An id such as 7.0, which is the id 7."""
 
 
 def user_keys(grid: Grid, place: int, form: FileFormat) -> Array:
-    """Return a hash of each row's id, the same in every file; raise `DataError`, which quotes none, for a gap.
+    """Return a hash of each row's id in the column at ``place``, the same in every file.
 
-    Unlike categories, ids may differ only in letter case, or in digits that a float cannot hold.
+    Unlike categories, ids may differ only in letter case, or in digits that a float cannot hold. A missing id raises
+    a `DataError` that quotes no cell.
     """
-    texts, codes = distinct(grid.columns[place])
+    texts, codes = distinct(grid.columns[place])  # row i has texts[codes[i]]
     ids = [_WHOLE.sub(r"\1", normalize("NFC", text or "").strip()) for text in texts.to_pylist()]
     if form.missing_values is None:
-        missing_keys = {"", *GAPS, *_TAGGED_GAPS}
+        missing_keys = {"", *GAPS, *_TAGGED_GAPS}  # NA, null and the like; Stata's .a to .z
     else:
         missing_keys = {"", *map(value_key, form.missing_values)}
-    is_gap = np.array([value_key(text) in missing_keys for text in ids], bool)[codes]
-    if is_gap.any():
+    lacks_id = np.array([value_key(text) in missing_keys for text in ids], bool)[codes]
+    if lacks_id.any():
         raise DataError(
-            f"line {grid.line_of(int(is_gap.argmax()))} has no id in the column of data.parameters.user "
-            f"({np.count_nonzero(is_gap)} of {grid.rows} rows); fill it in, or remove the row"
+            f"line {grid.line_of(int(lacks_id.argmax()))} has no id in the column of data.parameters.user "
+            f"({np.count_nonzero(lacks_id)} of {grid.rows} rows); fill it in, or remove the row"
         )
-    return np.asarray(keys_of(ids)[codes])
+    hashes = keys_of(ids)
+    return np.asarray(hashes[codes])

@@ -3,6 +3,9 @@
 The library calamine reads the values. A scan of the XML comes first, which checks the sizes, and finds the sheet's
 `Markup`: merged cells, hidden rows, and formulas without a saved result. A cell that is merged over several rows counts
 for each. An uncalculated formula is an error only if its column is used.
+
+The scan may remove empty rows and columns. `Markup` has their positions in the file, while a *place* is a column's
+position among those that remain.
 """
 
 import datetime as dt
@@ -34,6 +37,8 @@ from fedjob_protocol._codes.errors import shortened
 _Rows: TypeAlias = dict[int, list[object]]
 """The rows that are not empty, by their position from 0."""
 _DAY: Final = dt.timedelta(days=1)
+_ZIP: Final = b"PK"
+"""The first bytes of xlsx and ods, but not of xls."""
 _DAMAGE: Final = (
     CalamineError,
     zipfile.BadZipFile,
@@ -59,20 +64,24 @@ def read_workbook(
             markup.merged += sheet.merged_cell_ranges or ()
             rows = _rows(sheet, markup)
     except BaseException as error:
-        if not isinstance(error, _DAMAGE) and type(error).__name__ != "PanicException":  # which cannot be imported
+        is_rust_panic = type(error).__name__ == "PanicException"  # the class cannot be imported
+        if not isinstance(error, _DAMAGE) and not is_rust_panic:
             raise
         remedy = "save it again as xlsx, without a password"
         raise DataError(f"cannot be read as a workbook; {remedy} ({one_line(error)})") from None
-    # A name may be merged with the cell below it, in a second row of names or of units.
-    start = {row: [*cells] for row, cells in islice(rows.items(), SAMPLE_ROWS + (settings.header or 0))}
-    _fill_merged(start, markup, most_cells)
-    sample = [Row(row + 1, list(map(text_of, cells))) for row, cells in start.items()]
+    # A name may be merged with the cell below it. So the header is sought in a copy of the first rows with merged
+    # cells filled in, and the data are filled separately, so that no name spreads into them.
+    first_rows = {row: [*cells] for row, cells in islice(rows.items(), SAMPLE_ROWS + (settings.header or 0))}
+    _fill_merged(first_rows, markup, most_cells)
+    sample = [Row(row + 1, list(map(text_of, cells))) for row, cells in first_rows.items()]
     layout = find_layout(sample, settings, expected, notes)
-    rows = {row: cells for row, cells in rows.items() if row + 1 >= layout.body[0].line}
+    first_data_line = layout.body[0].line
+    rows = {row: cells for row, cells in rows.items() if row + 1 >= first_data_line}
     notes += _fill_merged(rows, markup, most_cells)
     if not markup.hidden.isdisjoint(rows):
         notes.append("the sheet has hidden or filtered rows, which are read like the others")
-    columns, facts = zip(*(_column(cells, settings) for cells in zip(*rows.values(), strict=True)), strict=True)
+    values_by_column = zip(*rows.values(), strict=True)
+    columns, facts = zip(*(_column(values, settings) for values in values_by_column), strict=True)
     lines = [row + 1 for row in rows]
     return Grid(
         names=layout.names,
@@ -85,37 +94,44 @@ def read_workbook(
 
 def _scanned(content: bytes, most_bytes: int, most_cells: int) -> tuple[bytes, dict[str, Markup]]:
     """Check the limits, and return the workbook for calamine with the markup of its sheets."""
-    if not content.startswith(b"PK"):
+    if not content.startswith(_ZIP):
         return content, {}
     with zipfile.ZipFile(io.BytesIO(content)) as archive:
         check_limit(sum(part.file_size for part in archive.infolist()), most_bytes, "bytes unpacked", "save it as CSV")
         is_xlsx = WORKBOOK in archive.namelist()
         is_ods = "content.xml" in archive.namelist()
+        # An xlsx file may have its parts under other paths than Excel uses.
         if not is_xlsx and not is_ods and (moved := in_excel_layout(archive)):
             return _scanned(moved, most_bytes, most_cells)
-        if is_xlsx == is_ods:
+        if is_xlsx == is_ods:  # neither, or both
             raise DataError(f"{NO_TABLE}, and not in a zip archive")
-        markups, changed = (scan_xlsx if is_xlsx else scan_ods)(archive, most_cells)
-        return repacked(archive, changed) if changed else content, markups
+        scan = scan_xlsx if is_xlsx else scan_ods
+        markups, changed_parts = scan(archive, most_cells)
+        if changed_parts:
+            content = repacked(archive, changed_parts)
+        return content, markups
 
 
 def _opened(content: bytes) -> CalamineWorkbook:
     try:
         return CalamineWorkbook.from_filelike(io.BytesIO(content))
     except CalamineError:
-        if not content.startswith(b"PK"):
+        if not content.startswith(_ZIP):
             raise
-        # Some programs give a part two headers that differ, as in its time. Repacking still verifies each checksum.
+        # A zip file has two headers for each part, and calamine fails if they differ, even in the time. Repacking
+        # makes them equal, and still verifies each checksum.
         with zipfile.ZipFile(io.BytesIO(content)) as archive:
-            return CalamineWorkbook.from_filelike(io.BytesIO(repacked(archive, {})))
+            return CalamineWorkbook.from_filelike(io.BytesIO(repacked(archive, changed={})))
 
 
 def _rows(sheet: CalamineSheet, markup: Markup) -> _Rows:
+    """Return the filled rows, all of one width, with `_UNCALCULATED` for each formula without a result."""
     rows: _Rows = {}
     for row, values in zip(markup.rows, sheet.to_python(skip_empty_area=False), strict=False):
-        if values.count("") < len(values) and any(not isinstance(cell, str) or cell.strip() for cell in values):
+        is_empty = values.count("") == len(values)  # much faster than the test for blanks
+        if not is_empty and any(not isinstance(cell, str) or cell.strip() for cell in values):
             rows[row] = [*values]
-        values.clear()
+        values.clear()  # so that the sheet is not in memory twice
     formulas = [(row, bisect_left(markup.columns, column)) for row, column in markup.uncalculated]
     width = max([*map(len, rows.values()), *(place + 1 for _, place in formulas)], default=0)
     for cells in rows.values():
@@ -132,7 +148,8 @@ def _fill_merged(rows: _Rows, markup: Markup, most_cells: int) -> list[str]:
     notes = set()
     for (top, left), (bottom, right) in markup.merged:
         place = bisect_left(markup.columns, left)
-        if top not in rows or left not in markup.columns or place >= len(rows[top]):
+        has_value = top in rows and left in markup.columns and place < len(rows[top])
+        if not has_value:
             continue
         below = positions[bisect_right(positions, top) : bisect_right(positions, bottom)]
         filled += len(below)
@@ -147,6 +164,7 @@ def _fill_merged(rows: _Rows, markup: Markup, most_cells: int) -> list[str]:
 
 
 def _column(values: tuple[object, ...], settings: FileFormat) -> tuple[Arrow, _Facts]:
+    """Return the cells of a column, with durations in days, and its metadata."""
     types = set(map(type, values))
     facts = _NO_FACTS
     if dt.timedelta in types:

@@ -1,6 +1,7 @@
 """Move the parts of an xlsx workbook to the places at which Excel saves them.
 
-The format lets a program name its parts freely, and link them by relationships. calamine expects Excel's names.
+The format lets a program name its parts freely, and connect them by *links*, which it calls relationships. The package
+links to the workbook, and that to its sheets. calamine expects Excel's names.
 
 An xlsx file is a zip archive, and its *parts* are the files in it. The workbook reader calls this, in memory, for an
 archive without ``xl/workbook.xml``, before it hands it to the library calamine.
@@ -22,13 +23,14 @@ _NAMESPACE: Final = "http://schemas.openxmlformats.org/package/2006/relationship
 
 def in_excel_layout(archive: zipfile.ZipFile) -> bytes | None:
     """Return the workbook with its parts moved; ``None`` if the archive has no workbook."""
+    # Each part's name in the archive, by the spelling that `_target` returns.
     parts = {name.replace("\\", "/").lstrip("/").lower(): name for name in archive.namelist()}
     if _PACKAGE_LINKS not in parts:
         return None
     main_link = next(_links(archive.read(parts[_PACKAGE_LINKS]), "officeDocument"), None)
     if main_link is None:
         return None
-    workbook = _target(main_link, "")
+    workbook = _target(main_link, folder="")
     folder, name = posixpath.split(workbook)
     links_part = parts.get(posixpath.join(folder, "_rels", f"{name}.rels"))
     if links_part is None or not name.endswith(".xml"):  # xlsb has binary parts
@@ -55,15 +57,18 @@ def in_excel_layout(archive: zipfile.ZipFile) -> bytes | None:
 
 
 def _links(xml: bytes, *kinds: str) -> Iterator[dict[str, str]]:
+    """Return the attributes of the links of some kinds. A link's type is a URL that ends with its kind."""
     return (link for link in element_attributes(xml) if posixpath.basename(link.get("Type", "")) in kinds)
 
 
 def _target(link: dict[str, str], folder: str) -> str:
+    """Return the path of the part to which a link in a folder leads, in lower case."""
     path = posixpath.join("/", folder, unquote(link["Target"]).replace("\\", "/"))
     return posixpath.normpath(path).lstrip("/").lower()
 
 
 def _relationships(links: list[dict[str, str]]) -> str:
+    """Return the XML of a part that lists these links."""
     elements = []
     for link in links:
         attributes = " ".join(f"{name}={quoteattr(link[name])}" for name in ("Id", "Type", "Target"))

@@ -4,6 +4,9 @@ The agent asks after each poll of the hub, and so do the commands that list and 
 the policy, the confirmed keys, the stored approvals, and any refusal by the job's *member*, the process that reads the
 rows. The *analysis* is all that the job may ask for; the *mandate* holds the member to it. Nothing here reads a row or
 stores anything, so an answer before the approval cannot depend on a patient.
+
+The *agent* is the site's program that polls the federation's *hub*. A `JobRecord` is all that the site has stored about
+a job, with the hub's latest *notice* of it. *Keys* are the other sites' public keys for secure aggregation.
 """
 
 from dataclasses import dataclass, replace
@@ -39,7 +42,10 @@ class Assessment:
 
 
 def subject_of(analysis: JobScope) -> str:
-    """Return the digest of what makes a job the same, so that a hub cannot reuse its old keys for another study."""
+    """Return a digest of a job without its training settings, which may change while it runs.
+
+    The keys with which a job has started stay valid only for this *subject*, so a hub cannot reuse them for another.
+    """
     config = analysis.config.model_copy(update={"epochs": None, "local_steps": None, "training": None})
     return digest_of("subject", config, analysis.sites, analysis.code)
 
@@ -97,13 +103,16 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
     approval = record.approval
     by_person = approval is not None and approval.by_person
     # An approval by the policy follows the offered columns until the job starts.
-    binding_approval = approval if by_person or record.start else None
+    has_started = record.start is not None
+    binding_approval = approval if by_person or has_started else None
     assessment = if_approved(store, record, policy, trust, binding_approval)
-    if assessment.mandate is None or by_person:
+    if assessment.mandate is None or by_person:  # the job cannot run anyway, or needs no further consent
         return assessment
-    if assessment.mandate.analysis.code is None and policy.approval is ApprovalMode.POLICY:
+    policy_may_approve = assessment.mandate.analysis.code is None and policy.approval is ApprovalMode.POLICY
+    if policy_may_approve:
         return assessment
-    if record.approvals and not approval:
+    has_outdated_approval = record.approvals and not approval
+    if has_outdated_approval:
         reason = "the analysis has changed since its approval"
     elif record.expired:
         reason = "the job has ended at this site before, and its approval with it"
@@ -117,14 +126,14 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
 def if_approved(
     store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTrust, scope: Scope | None = None
 ) -> Assessment:
-    """Return the answer under an approval; by default under a new one, for the columns that are offered now."""
+    """Return the answer if the job were approved: for the columns in ``scope``, or else for those offered now."""
     notice = record.notice
     start = record.start
     site = store.folder.site
     try:
         analysis = _verified(store, record, policy)
-        pinned = start.keys if start and start.subject == subject_of(analysis) else None
-        keys = protection(analysis, policy.require, trust, notice.keys, pinned)
+        keys_at_start = start.keys if start and start.subject == subject_of(analysis) else None
+        secure_sums = protection(analysis, policy.require, trust, notice.keys, keys_at_start)
     except RefusedError as error:
         return Assessment(Verdict.REFUSED, str(error))
     if analysis.code and not store.has_code(notice.uid, analysis.code):
@@ -133,21 +142,22 @@ def if_approved(
         site=site,
         analysis=analysis,
         folder=store.folder.job_folder(notice.uid),
-        rule=keys.rule,
+        rule=secure_sums.rule,
         columns=scope.columns if scope else None,
-        waives_secure_sums=keys.waives_secure_sums,
+        waives_secure_sums=secure_sums.waives_secure_sums,
         policy=digest_of("policy", policy),
     )
     try:
         check_epochs(policy, analysis.training.epochs)
         check_steps(policy, analysis.training.local_steps)
-        data = permitted(under_mandate(policy, mandate), mandate.config).data
+        job_policy = under_mandate(policy, mandate)
+        data = permitted(job_policy, mandate.config).data  # raises if a rule refuses the job
     except ClientError as error:
         return Assessment(Verdict.REFUSED, str(error))
     if scope is None:
         mandate = mandate.model_copy(update={"columns": visible_columns(data)})
-    if keys.awaited:
-        return Assessment(Verdict.AWAITING_KEYS, keys.awaited, mandate)
+    if secure_sums.awaited:
+        return Assessment(Verdict.AWAITING_KEYS, secure_sums.awaited, mandate)
     return Assessment(Verdict.APPROVED, mandate=mandate)
 
 
@@ -160,13 +170,16 @@ def _verified(store: JobStore, record: JobRecord, policy: SitePolicy) -> JobScop
     if (analysis := store.analysis(notice.uid, notice.analysis)) is None:
         problem = "the site has received none with the announced digest"
         raise RefusedError(f"analysis: {problem}; if that lasts, use the same version at hub and site")
-    if enrolment.site not in analysis.sites or len({*analysis.sites}) < len(analysis.sites):
+    lists_site_twice = len(set(analysis.sites)) < len(analysis.sites)
+    if enrolment.site not in analysis.sites or lists_site_twice:
         raise RefusedError(f"analysis: it must list {enrolment.site}, and no site twice; correct external.members")
     if analysis.config.job_name != notice.name:  # the audit log must name the job as the person has seen it
         raise RefusedError("analysis: it belongs to a job with another name; create the job anew")
+    # The analysis has the training settings twice, and a person is shown only `analysis.training`. So the two must
+    # agree, except in the learning rate.
     if training_at_start := analysis.config.training:
         comparable = training_at_start.model_copy(update={"learning_rate": analysis.training.learning_rate})
-        if comparable != analysis.training:  # the person sees only the latter
+        if comparable != analysis.training:
             raise RefusedError("analysis: it has two different settings of the training; create the job anew")
     if (rule := policy.require.federation_rule) and rule.federation != enrolment.hub.federation:
         problem = f"it names another federation than {enrolment.hub.federation}"

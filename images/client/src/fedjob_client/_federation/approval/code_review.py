@@ -1,6 +1,7 @@
 """Unpack the code that a job brings, and describe it on the consent screen, so that a person can read it first.
 
-Nothing is imported or run. The job's *mandate* names the archive's digest and the job's folder at the site.
+Nothing is imported or run. The job's *mandate* is the site's record of what the job may do. It names the digest of the
+code's archive, and the job's folder at the site.
 """
 
 import re
@@ -18,7 +19,7 @@ def review_lines(mandate: Mandate) -> Iterator[str]:
     copy = mandate.folder / "code"
     assert digest is not None
     files = code_files(mandate.folder, digest)
-    code = outline(mandate.folder, digest, config)
+    code = outline(mandate.folder, digest, config)  # its modules and imports
     write_files(files, copy)
     yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
     yield "It can send them anywhere, past the policy, secure aggregation and the audit log."
@@ -36,7 +37,7 @@ def review_lines(mandate: Mandate) -> Iterator[str]:
         yield f"{reference} comes from {origin}."
     if code.libraries:
         yield f"Its import statements name: {', '.join(sorted(code.libraries))}"
-    if missing := code.missing(ImportCertainty.OPTIONAL):
+    if missing := code.missing(ImportCertainty.OPTIONAL):  # even libraries that it may do without
         yield f"This site lacks {', '.join(missing)}, which it may need. Nothing is installed for a job."
 
 
@@ -47,6 +48,7 @@ def _is_disguised(name: str, content: bytes) -> bool:
     text = content.decode("utf-8-sig", errors="replace")
     first_two_lines = "\n".join(text.split("\n")[:2])
     codings = re.findall(r"coding[:=][ \t]*([-\w.]+)", first_two_lines)
-    if any(coding.lower() not in {"utf-8", "utf8", "ascii"} for coding in codings):  # it may end a comment unseen
+    # In an encoding such as UTF-7, ordinary characters can mean a line break, and so hide code in a comment.
+    if any(coding.lower() not in {"utf-8", "utf8", "ascii"} for coding in codings):
         return True
     return not text.replace("\r\n", "").replace("\n", "").replace("\t", "").isprintable()

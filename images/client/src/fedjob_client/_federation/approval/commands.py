@@ -1,7 +1,7 @@
 """The commands by which a site's people decide on a federation's jobs: ``jobs``, ``show``, ``approve``, ``reject``.
 
-They work on the site's state folder, where the running agent notices each decision. Every start of the client imports
-this module, so it imports the work only when a command runs.
+They work on the site's state folder. The *agent*, the site's program that polls for jobs, notices each decision there.
+Every start of the client imports this module, so it imports the work only when a command runs.
 """
 
 import json
@@ -99,6 +99,7 @@ def reject(
 
 @contextmanager
 def _reviewing(options: FolderOptions) -> Iterator["Review"]:
+    """Open the site's jobs, and turn an error into a message and the end of the program."""
     from fedjob_client._federation.approval.review import Review
 
     escape_unencodable_output()
@@ -123,11 +124,14 @@ def _table(entries: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _print(lines: Iterable[str]) -> None:
-    """Wrap all but commands for a terminal, where blanks in a job's text could otherwise begin a new line."""
+    """Print lines, wrapped and indented on a terminal.
+
+    If the terminal wrapped them, a job could pad its text with blanks, and forge what looks like a line of ours.
+    """
     width = max(shutil.get_terminal_size().columns, 40)
     wrapper = textwrap.TextWrapper(width, subsequent_indent=" " * 6, break_long_words=False, break_on_hyphens=False)
     for line in map(printable, lines):
-        has_command = line.startswith("To ")
+        has_command = line.startswith("To ")  # as in "To approve ...", which has to stay in one piece for copying
         if sys.stdout.isatty() and not has_command:
             print(wrapper.fill(line))
         else:

@@ -14,11 +14,13 @@ from fedjob_client.errors import RefusedError
 
 
 def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
-    """Return the comparison of a federation's job, which may continue a job with another id."""
-    analysis = None
-    with suppress(RefusedError):  # this version cannot read it, and so has not run it
+    """Return the comparison of a job, if the site has kept one."""
+    analysis = None  # the job's settings, as the hub has sent them
+    with suppress(RefusedError):  # this version cannot read them, and so has not run the job
         analysis = JobStore(folder).analysis(record.notice.uid, record.notice.analysis)
-    if record.clash or analysis is None or not analysis.config.keeps_comparison:
+    claims_files_of_another_job = bool(record.clash)
+    if claims_files_of_another_job or analysis is None or not analysis.config.keeps_comparison:
         return None
+    # A job that continues an earlier one has that job's id in its configuration, and not the id in the notice.
     rounds = latest_of(folder.state_dir, analysis.config.job_uid)
     return Comparison.of(rounds.read()) if rounds else None

@@ -3,6 +3,8 @@
 The *analysis* is all that the job may ask of the site. A *mandate* exists only if the site's policy allows the job, and
 adds the columns that it would get here. A setting that no sentence explains is printed as JSON, so that a person
 approves nothing unseen. No file is read.
+
+A *workload* is a built-in kind of job, such as a study. ``policy_of(config)`` gives its own sentences for this screen.
 """
 
 import json
@@ -29,8 +31,10 @@ def computation_lines(analysis: JobScope, policy: SitePolicy, mandate: Mandate |
     """Yield the lines of the section."""
     config = analysis.config
     entry = policy.data.get(config.data.name, SiteData())
-    data_parameters = {**config.data.parameters, **(entry.model_extra or {})}
-    yield from _purpose(analysis, data_parameters, site_terms(policy) if mandate else None)
+    site_parameters = entry.model_extra or {}
+    data_parameters = {**config.data.parameters, **site_parameters}
+    terms = site_terms(policy) if mandate else None  # the site's limits matter only for a job that it allows
+    yield from _purpose(analysis, data_parameters, terms)
     if config.baseline:
         yield from _local_baseline(config)
     origin = f", from {entry.path}" if entry.path else ""
@@ -55,8 +59,8 @@ def _purpose(analysis: JobScope, data_parameters: Mapping[str, object], terms: S
     if config.traits.fits_regression:
         yield f"It fits a {config.model.name} regression{aim}, with the algorithm {config.site_algorithm.name}."
         return
-    if of_workload := list(policy_of(config).purpose(config, aim, terms)):
-        yield from of_workload
+    if workload_lines := list(policy_of(config).purpose(config, aim, terms)):
+        yield from workload_lines
     elif config.traits.trains:
         yield f"It trains the model {config.model.name}{aim}."
     else:
@@ -92,6 +96,7 @@ def _training(analysis: JobScope) -> Iterator[str]:
         yield "The training is vectorized, which changes only its rounding. It uses no rows of other sites."
 
     weights = "equally" if analysis.weighting is Weighting.UNIFORM else "by their numbers of rows"
+    # The site knows an algorithm of which it runs a part. Of any other, it has only the coordinator's word.
     strategy = config.site_algorithm.name if config.traits.has_site_code else analysis.strategy
     yield f"The coordinator says that it combines the sites {weights}, with {literal(strategy)}."
 
@@ -105,12 +110,12 @@ def _local_baseline(config: ClientConfig) -> Iterator[str]:
 
 def _columns(mandate: Mandate, data_parameters: Mapping[str, object]) -> Iterator[str]:
     config = mandate.config
-    reads_examples = config.trainer is None and model_traits(config.model.name).data_set is not None
-    if reads_examples:
+    reads_images_or_texts = config.trainer is None and model_traits(config.model.name).data_set is not None
+    if reads_images_or_texts:
         names = [str(data_parameters[key]) for key in (*TEXT_COLUMNS, "label") if data_parameters.get(key)]
         if names:  # a folder of images has no columns
             yield f"Columns: {', '.join(names)}"
-    elif fixed_columns(config) is not None:
+    elif fixed_columns(config) is not None:  # the job lists its columns, and does not take all that are offered
         yield f"Columns: {_fixed_columns_in_words(config, data_parameters)}"
     elif mandate.columns is None:
         yield "Columns: all that neither the site's policy nor the job ignores"
@@ -121,12 +126,13 @@ def _columns(mandate: Mandate, data_parameters: Mapping[str, object]) -> Iterato
 def _fixed_columns_in_words(config: ClientConfig, data_parameters: Mapping[str, object]) -> str:
     """Name the columns that a job lists, and its outcome, which may be a name, a position or the default."""
     outcomes = []
-    if policy_of(config).column_use(config) is None:  # otherwise the named columns include the outcome
+    workload_names_outcome = policy_of(config).column_use(config) is not None
+    if not workload_names_outcome:
         outcomes = [data_parameters[role] for role in OUTCOME if data_parameters.get(role) is not None]
     names = set(named_columns(config))
     by_position = []
     for outcome in outcomes:
-        if type(outcome) is int:
+        if type(outcome) is int:  # not a bool, which is how YAML reads a name such as `no`
             by_position.append(f"the offered column with the name or position {outcome}, counted from 0")
         else:
             names.add(name_key(str(outcome)))
@@ -140,6 +146,7 @@ def _settings(analysis: JobScope) -> dict[str, object]:
     """Return the settings that no sentence explains, by their titles."""
     config = analysis.config
     unexplained = policy_of(config).unexplained_parameters(config)
+    workload_explains_algorithm = unexplained is not None
     general = {"seed", "device", "max_model_bytes"}
     other_settings = {
         **config.model_dump(mode="json", by_alias=True, exclude_defaults=True, include=general),
@@ -150,7 +157,7 @@ def _settings(analysis: JobScope) -> dict[str, object]:
         "Trainer": config.trainer,
         "Settings for the data": config.data.parameters,
         "Settings of the model": config.model.parameters,
-        "Settings of the algorithm": config.site_algorithm.parameters if unexplained is None else None,
+        "Settings of the algorithm": None if workload_explains_algorithm else config.site_algorithm.parameters,
         "Values that it expects in the columns": _expected_values(config.privacy or Privacy()),
         "Layers that stay at this site": config.model.exclude,
         "It begins with the existing model": analysis.init_from,

@@ -1,8 +1,10 @@
 """Write the consent screen: what a job computes, with whom, what leaves the site, and how that is protected.
 
 ``fedjob-client show`` and ``approve`` print it for the people who answer for a site's data. The *analysis* is all that
-the job may ask of the site. A *mandate* exists only if the site's policy allows the job. No file is read, and the
-caller removes control characters from the lines.
+the job may ask of the site. A *mandate*, the conditions under which it would run here, exists only if the site's policy
+allows the job. No file is read, and the caller removes control characters from the lines.
+
+``policy_of(config)`` gives the sentences that are particular to a kind of job, such as a study.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,6 +24,7 @@ _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own figures.",
     Allowance.UNEQUAL_WEIGHTS: "Sites may have different weights. A total can then show small values of this site.",
 }
+"""The warning for each exception to secure aggregation that a policy may list in ``allow``."""
 
 
 def section(title: str, lines: Iterable[str]) -> list[str]:
@@ -41,11 +44,11 @@ def described(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -
 
 def changes(approved: JobScope, current: JobScope) -> Iterator[str]:
     """Yield a line for each setting that has changed since the approval."""
-    for path, (old, new) in differences(_with_texts(approved), _with_texts(current)).items():
+    for path, (old, new) in differences(_readable(approved), _readable(current)).items():
         yield f"{path.removeprefix('config.')}: {literal(old)} -> {literal(new)}"
 
 
-def _with_texts(analysis: JobScope) -> JobScope:
+def _readable(analysis: JobScope) -> JobScope:
     """Return an analysis whose algorithm has its parameters in a form that a person can read."""
     config = analysis.config
     if config.algorithm is None:
@@ -69,7 +72,8 @@ def _partners(analysis: JobScope) -> Iterator[str]:
 
 def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
     config = analysis.config
-    if analysis.code or config.trainer or config.site_algorithm.name not in STRATEGIES:
+    runs_foreign_code = analysis.code or config.trainer or config.site_algorithm.name not in STRATEGIES
+    if runs_foreign_code:
         yield "Code that is not fedjob's decides that. If it is honest, it sends only this:"
     else:
         yield "The rows stay here. These figures are computed from them, and go to the coordinator:"
@@ -97,6 +101,7 @@ def _masks(privacy: Privacy, policy: SitePolicy, mandate: Mandate) -> Iterator[s
     yield "Secure aggregation: the figures are masked, and the coordinator can read only the totals of all sites."
     yield f"A total has at least {privacy.secure_aggregation.min_parties} parties."
     yield "This site's number of rows is not masked. Totals of two similar jobs can still reveal a patient."
+    # The most specific rule applies: one with keys in the policy, one with this job's keys, or the general demand.
     rule = policy.require.secure_aggregation or mandate.rule or policy.require.federation_rule
     if rule is not None:
         yield from (_RISK_OF_ALLOWANCE[allowance] for allowance in rule.allow)

@@ -4,6 +4,9 @@ After each poll, the agent passes in the hub's *notice* of each job, which has t
 the job may ask for. It gets back the site's decision, and for an approved job the *mandate* under which a client
 process may run it. The hub is not trusted, so a job that is renamed, or announced again after its end, loses its
 approvals. The latter begins a new *run*, with results of its own.
+
+The *agent* is the site's program that polls the hub. A job's *record* is what the site has stored about it. Its
+``clash`` is the id of another job that already has the same folder; such a job is refused.
 """
 
 import shutil
@@ -45,13 +48,13 @@ class Desk:
             return False
         try:
             return self._store.analysis(notice.uid, notice.analysis) is None
-        except RefusedError:  # it is there, and waits for an upgrade
+        except RefusedError:  # it is stored, but only a newer version of fedjob can read it
             return False
 
     def receive(self, notice: JobNotice, analysis: bytes | None) -> None:
         """Store the news about a job, and its analysis if that was fetched."""
         with self._store.changing(notice.uid) as old:
-            if old and old.notice.uid != notice.uid:
+            if old and old.notice.uid != notice.uid:  # another job has this folder, as on a disk that ignores case
                 return
             record = self._updated(old, notice)
             if record.is_open and old and self._has_ended(old):
@@ -63,8 +66,9 @@ class Desk:
                     self._mismatched[notice.uid] = notice
             if record != old:
                 self._store.write(record)
-            if old and old.is_open and not record.is_open:
-                self._tidy(record)
+            has_just_ended = old and old.is_open and not record.is_open
+            if has_just_ended:
+                self._delete_old_states(record)
 
     def lacks_code(self, notice: JobNotice, policy: SitePolicy) -> bool:
         """Return whether a job's code may be fetched, and has to be."""
@@ -93,6 +97,7 @@ class Desk:
                 assessment = assess(self._store, record, policy, trust)
             mandate = assessment.mandate if assessment.verdict is Verdict.APPROVED else None
             approval = record.approval
+            # An approved job without a matching stored approval was approved by the policy. Store that.
             if mandate and (approval is None or approval.columns != mandate.columns):
                 by_policy = Approval(analysis=notice.analysis, columns=mandate.columns, at=utc_now(), by_person=False)
                 self._store.write(record.with_approval(by_policy))
@@ -110,12 +115,14 @@ class Desk:
         return self._store.results_folder(self._updated(self._store.read(notice.uid), notice))
 
     def started(self, notice: JobNotice) -> None:
-        """Pin the list of keys of an approved job, before its member starts."""
+        """Remember the sites' public keys with which an approved job starts, so that the hub cannot swap them later."""
         with self._store.changing(notice.uid) as record:
             if record is None or (analysis := self._analysis(notice)) is None:
                 return
             start = FirstStart(keys=notice.keys, subject=subject_of(analysis), state=state_name(analysis.config))
-            if record.start is None or record.start.subject != start.subject:
+            # The subject is a digest of the settings that a running job cannot change.
+            is_first_start = record.start is None or record.start.subject != start.subject
+            if is_first_start:
                 self._store.write(record.model_copy(update={"start": start}))
 
     def was_approved(self, notice: JobNotice) -> bool:
@@ -139,7 +146,10 @@ class Desk:
         )
 
     def _has_ended(self, record: JobRecord) -> bool:
-        """Return whether a job's current run has ended. After version 0.3.0, only its results may show that."""
+        """Return whether a job's current run has ended.
+
+        Version 0.3.0 may have stored an ended job as open again. Then only its results show the end.
+        """
         return not record.is_open or self._has_any_result(record)
 
     def _has_any_result(self, record: JobRecord) -> bool:
@@ -151,19 +161,23 @@ class Desk:
         if self._has_any_result(ended):
             self._keep_own_models(ended)
             earlier_runs += (ended.notice.analysis,)
-        expired = ended.approval or ended.expired
-        return ended.model_copy(update={"approvals": (), "expired": expired, "earlier_runs": earlier_runs})
+        last_approval = ended.approval or ended.expired
+        return ended.model_copy(update={"approvals": (), "expired": last_approval, "earlier_runs": earlier_runs})
 
     def _keep_own_models(self, ended: JobRecord) -> None:
         """Copy the personal layers and the model that the site has trained alone, which the next run replaces."""
         analysis = self._analysis(ended.notice)
-        if analysis is None or not (analysis.config.model.exclude or analysis.config.baseline):
+        if analysis is None:
+            return
+        has_own_models = analysis.config.model.exclude or analysis.config.baseline
+        if not has_own_models:
             return
         target = self._store.earlier_state(ended.notice.uid, ended.run)
         for client in (self._folder.state_dir / state_name(analysis.config)).glob("client-*/"):
             shutil.copytree(client, target / client.name, dirs_exist_ok=True)
 
     def _analysis(self, notice: JobNotice) -> JobScope | None:
+        """Return a job's analysis; ``None`` if it is not stored, or this version cannot read it."""
         with suppress(RefusedError):
             return self._store.analysis(notice.uid, notice.analysis)
         return None
@@ -177,6 +191,7 @@ class Desk:
             return JobRecord(notice=notice, clash=old.notice.uid)
         if old.notice.name == notice.name:
             return old.model_copy(update={"notice": notice})
+        # The job was renamed, and the folder of its results depends on the name.
         clash = self._clashing_job(notice)
         return old.model_copy(update={"notice": notice, "clash": clash, "approvals": (), "start": None})
 
@@ -187,14 +202,16 @@ class Desk:
         job_by_folder = {self._folder.results_folder(other).name.lower(): other.uid for other in others}
         return job_by_folder.get(self._folder.results_folder(notice).name.lower())
 
-    def _tidy(self, ended: JobRecord) -> None:
+    def _delete_old_states(self, ended: JobRecord) -> None:
         """Delete the states of old jobs, so that a hub cannot fill the disk with them."""
         records, _ = self._store.all()
         open_analyses = [self._analysis(record.notice) for record in records if record.is_open]
         in_use = {state_name(analysis.config) for analysis in open_analyses if analysis}
         newest_first = [ended, *reversed(records)]
-        names = dict.fromkeys(record.start.state for record in newest_first if record.start and not record.is_open)
-        unused = [self._folder.state_dir / name for name in names if name not in in_use]
+        ended_states = dict.fromkeys(
+            record.start.state for record in newest_first if record.start and not record.is_open
+        )
+        unused = [self._folder.state_dir / name for name in ended_states if name not in in_use]
         existing = [folder for folder in unused if folder.is_dir()]
         for folder in existing[KEPT_STATES:]:
             shutil.rmtree(folder, ignore_errors=True)

@@ -3,6 +3,8 @@
 The hub publishes a list of the public keys of all sites, and each site's people *confirm* it by comparing a code with
 the others. A job runs only with a confirmed list, since a hub that could slip in its own keys could unmask the sums.
 Once a job has started, its list is *pinned*. The agent calls `protection` whenever it assesses a job. No file is read.
+
+An *allowance* is a site's consent to one way in which totals could show its own sums, such as rounds that skip sites.
 """
 
 from collections.abc import Collection
@@ -27,6 +29,7 @@ class Protection:
     """The keys of a job, or the site's consent to do without them."""
 
     rule: SecureRule | None = None
+    """The parties' keys and the allowances for this job; ``None`` if it needs none, or the policy has its own."""
     waives_secure_sums: bool = False
     awaited: str | None = None
     """Set if the job has to wait, with the reason."""
@@ -49,11 +52,11 @@ def protection(
     """
     is_secure = secure_aggregation(analysis.config.privacy) is not None
     if is_secure:
-        refuse(state_objections(analysis.config))
-    if written := required.secure_aggregation:  # the policy lists the keys itself
+        refuse(state_objections(analysis.config))  # raises if the sites would keep layers or memory between rounds
+    if policy_rule := required.secure_aggregation:  # the policy lists the keys itself
         if is_secure:
-            left_out = ["some of the listed parties"] if len(analysis.sites) < len(written.parties) else []
-            _allowances(analysis, left_out, written.allow)
+            left_out = ["some of the listed parties"] if len(analysis.sites) < len(policy_rule.parties) else []
+            _checked_allowances(analysis, left_out, policy_rule.allow)
         return Protection()
     if is_secure:
         return _secure(analysis, required, trust, _list_of(trust, announced, pinned))
@@ -68,11 +71,14 @@ def _list_of(trust: KeyTrust, announced: str, pinned: str | None) -> KeyList | N
         raise _refused("the job has started here with another list of keys, and keeps that; start a new job")
     if trust.newest and trust.newest.digest == announced:
         return trust.newest
-    if pinned and pinned not in trust.accepted:
-        raise _refused("the site no longer trusts the list of keys that the job has started with; start a new job")
-    if not pinned and trust.newest and announced in trust.accepted:  # it may have a key that was stolen since
+    if pinned:
+        if pinned not in trust.accepted:
+            raise _refused("the site no longer trusts the list of keys that the job has started with; start a new job")
+        return trust.accepted[pinned]
+    is_superseded = trust.newest and announced in trust.accepted
+    if is_superseded:  # it may have a key that was stolen since
         raise _refused("the list of keys has changed before this analysis started here; start a new job")
-    return trust.accepted[pinned] if pinned else None
+    return None
 
 
 def _secure(analysis: JobScope, required: Required, trust: KeyTrust, keys: KeyList | None) -> Protection:
@@ -83,7 +89,7 @@ def _secure(analysis: JobScope, required: Required, trust: KeyTrust, keys: KeyLi
         raise _refused(f"{problem}; change their number, or remove spec.privacy.secureAggregation")
     left_out = [name for name in parties if name not in analysis.sites]
     demand = required.federation_rule
-    allow = _allowances(analysis, left_out, demand.allow if demand else None)
+    allow = _checked_allowances(analysis, left_out, demand.allow if demand else None)
 
     without_key = [name for name in analysis.sites if name not in parties]
     joined = len(analysis.sites) - len(without_key)
@@ -94,11 +100,15 @@ def _secure(analysis: JobScope, required: Required, trust: KeyTrust, keys: KeyLi
     return Protection(rule=SecureRule.model_validate({"parties": parties, "allow": allow}))
 
 
-def _allowances(
+def _checked_allowances(
     analysis: JobScope, left_out: list[str], allowed: Collection[Allowance] | None
 ) -> tuple[Allowance, ...]:
-    """Return ``allow`` for a job's rule, or raise `RefusedError`. A site without a demand allows what the job needs."""
+    """Return a job's allowances; raise `RefusedError` if it needs one that is not ``allowed``.
+
+    ``allowed`` is ``None`` at a site that does not demand secure sums. The job then gets those that it needs.
+    """
     may_skip_sites = analysis.is_sampled or analysis.min_sites < len(analysis.sites)
+    # By the name of each allowance that the job needs: how it could leak a site's sums.
     leaks = roster_leak(left_out, may_skip_sites=may_skip_sites) | weight_leak(analysis.config, analysis.weighting)
     refuse(leak_objections(leaks, allowed))
     if allowed is None:
@@ -112,7 +122,8 @@ def _plain(analysis: JobScope, trust: KeyTrust, keys: KeyList | None) -> Protect
     sites = parties.union(analysis.sites)
     if len(sites) >= MIN_PARTIES:
         raise _refused("the job has no secure aggregation; add spec.privacy.secureAggregation")
-    if keys and keys.digest in trust.without_secure_sums and sites == parties:
+    person_has_agreed = keys and keys.digest in trust.without_secure_sums
+    if person_has_agreed and sites == parties:
         return Protection(waives_secure_sums=True)
     awaited = f"secure aggregation cannot hide two sites; {_UNCONFIRMED} with --without-secure-aggregation"
     return Protection(waives_secure_sums=True, awaited=awaited)

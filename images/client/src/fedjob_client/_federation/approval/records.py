@@ -3,6 +3,8 @@
 An *analysis* is all that a job may ask of the site, and an approval names its digest. The agent and the commands of
 the site's people are separate processes that share these files, so each change holds a lock. Methods raise
 `SettingsError` if a file cannot be used.
+
+The *hub* announces each job in a *notice*. A job that it announces again after its end begins a new *run*.
 """
 
 from collections.abc import Iterator
@@ -38,6 +40,7 @@ class Scope(Answer):
 
     analysis: Sha256Digest
     columns: tuple[str, ...] | None = None
+    """``None`` if the site's policy does not list its columns."""
 
 
 class Approval(Scope):
@@ -55,9 +58,10 @@ class Reading(Scope):
 
 
 class FirstStart(Answer):
-    """The list of keys with which a job's member has first run."""
+    """The conditions under which a job has first run at this site."""
 
     keys: Sha256Digest
+    """Digest of the list of the sites' public keys, which the job has to keep."""
     subject: Sha256Digest
     """Digest of the settings that no running job can change."""
     state: str = Field(pattern=rf"^{STATE_PREFIX}\w+$")
@@ -101,7 +105,8 @@ class JobRecord(Answer):
     def with_approval(self, approval: Approval) -> Self:
         """Return the record of an approved job."""
         others = (earlier for earlier in self.approvals if earlier.analysis != approval.analysis)
-        return self.model_copy(update={"approvals": (*others, approval)[-KEPT_APPROVALS:], "rejection": None})
+        approvals = (*others, approval)
+        return self.model_copy(update={"approvals": approvals[-KEPT_APPROVALS:], "rejection": None})
 
 
 class JobStore:
@@ -177,7 +182,8 @@ class JobStore:
         _store(self._analysis_file(uid, digest), content)
         approved = [approval.analysis for approval in (*record.approvals, record.expired) if approval]
         kept = {self._analysis_file(uid, needed) for needed in (digest, *approved, *record.earlier_runs)}
-        for file in {*self.folder.job_folder(uid).glob("analysis-*.json")} - kept:
+        stored = set(self.folder.job_folder(uid).glob("analysis-*.json"))
+        for file in stored - kept:
             file.unlink(missing_ok=True)
 
     def has_code(self, uid: str, digest: str) -> bool:
@@ -193,7 +199,7 @@ class JobStore:
         return self.folder.job_folder(uid) / f"analysis-{digest[-32:]}.json"
 
 
-@lru_cache(32)
+@lru_cache(maxsize=32)  # the agent reads each analysis after every poll
 def _parsed(content: bytes) -> tuple[JobScope, str]:
     try:
         analysis = JobScope.model_validate_json(content)

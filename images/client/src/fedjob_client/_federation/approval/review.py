@@ -2,7 +2,10 @@
 
 Each public method serves the ``fedjob-client`` command of its name, returns what that prints, and raises `ClientError`.
 A person approves a job's *analysis*, all that it may ask of the site. The hub could swap that between ``show`` and
-``approve``, so the site remembers what it has shown. The *prospect* is the verdict that a new approval would give.
+``approve``, so the site remembers what it has shown. The *prospect* is the verdict that a new approval would give. If
+the site's policy allows the job, it has a *mandate*: the conditions under which the job would run, such as its columns.
+
+A job's *record* is what the site's *agent* has stored about it, with the hub's latest *notice*.
 """
 
 import getpass
@@ -81,7 +84,7 @@ class Review:
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
             self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
             with reporting_write_errors(prospect.mandate.folder):
-                remove_refusal(prospect.mandate.folder)  # so the member tries again
+                remove_refusal(prospect.mandate.folder)  # so that a job that was refused for its rows is tried again
         outlook = "The agent runs it once enough sites have approved."
         if prospect.message:
             outlook = f"It waits: {prospect.message}"
@@ -101,12 +104,14 @@ class Review:
             _title(record),
             "You have rejected it. The agent tells the coordinator, with any reason that you gave.",
         ]
-        if record.start:
+        has_started = record.start is not None
+        if has_started:
             lines.append("Its work here stops. What it has sent cannot be taken back.")
         return lines
 
     @contextmanager
     def _changing(self, job: str) -> Iterator[JobRecord]:
+        """Find the job that a person has named, and read its record again under the lock."""
         before_lock = self._store.find(job)
         with self._store.changing(before_lock.notice.uid) as record:
             yield record or before_lock
@@ -117,10 +122,10 @@ class Review:
         shown = record.shown
         remedy = f"read it with `{self._folder.command(f'show {notice.uid}')}`"
         if digest is not None:
-            match = re.fullmatch(r"(?:sha256:)?([0-9a-f]{64})", digest.strip().lower())
+            match = re.fullmatch(r"(?:sha256:)?(?P<hex>[0-9a-f]{64})", digest.strip().lower())
             if match is None:
                 raise SettingsError(f"--digest {quote(digest)} is not the whole digest of an analysis; {remedy}")
-            if f"sha256:{match[1]}" != notice.analysis:
+            if f"sha256:{match['hex']}" != notice.analysis:
                 raise SettingsError(f"the analysis has changed, or never had this digest; {remedy}")
         elif shown and shown.analysis != notice.analysis:
             raise SettingsError(f"the analysis has changed since it was last shown; {remedy}")
@@ -135,14 +140,14 @@ class Review:
         readings = [(record.shown, record) for record in records if record.shown and record.shown.name in names]
         if not readings:
             return False
-        readings.sort(key=lambda pair: pair[0].at)
-        shown, record = readings[-1]
+        oldest_first = sorted(readings, key=lambda pair: pair[0].at)
+        shown, record = oldest_first[-1]
         is_approved = any(approval.analysis == shown.analysis for approval in record.approvals)
         return record.rejection is None and not is_approved
 
     def _audit(self, record: JobRecord, verdict: Verdict, **fields: Any) -> None:
         user = "unknown"
-        with suppress(KeyError, OSError, ImportError):  # as in a container
+        with suppress(KeyError, OSError, ImportError):  # the user may have no name, as in a container
             user = getpass.getuser()
         notice = record.notice
         decided = {"digest": notice.analysis, "verdict": verdict, "user": user}
@@ -153,6 +158,8 @@ class Review:
         results = self._store.results_folder(record)
         assessment = assess(self._store, record, policy, self._folder.trust())
         ended_unanswered = not record.is_open and assessment.verdict is Verdict.AWAITING_APPROVAL
+        folder_is_of_another_job = bool(record.clash)
+        has_own_results = not folder_is_of_another_job and has_results(notice, results)
         return {
             "uid": notice.uid,
             "name": notice.name,
@@ -160,7 +167,7 @@ class Review:
             "verdict": Verdict.UNANSWERED if ended_unanswered else assessment.verdict,
             "message": assessment.message or notice.message,
             "analysis": notice.analysis,
-            "results": str(results) if not record.clash and has_results(notice, results) else None,
+            "results": str(results) if has_own_results else None,
         }
 
     def _earlier_results(self, record: JobRecord) -> list[str]:
@@ -214,8 +221,9 @@ class Review:
 
     def _differences(self, record: JobRecord, prospect: Assessment) -> list[str]:
         """Return the section on what has changed since the job's last approval, if anything has."""
-        latest = record.approvals[-1] if record.approvals else record.expired
-        approval = record.approval or latest
+        approval = record.approval  # of the current analysis
+        if approval is None:  # of an earlier analysis, or else from before the job's last end
+            approval = record.approvals[-1] if record.approvals else record.expired
         if approval is None or not record.is_open:
             return []
         notice = record.notice
@@ -239,10 +247,10 @@ class Review:
         yield ""
         if prospect.mandate is None:
             yield f"It cannot be approved: {prospect.message}"
-        elif current.verdict is Verdict.REFUSED:
+        elif current.verdict is Verdict.REFUSED:  # it is approved, but cannot run, as when its file is absent
             yield "The agent tries it again when you change the policy or the data."
             yield f"To try it again as it is: {self._folder.command(f'approve {uid}')}"
-        elif current != prospect:
+        elif current != prospect:  # an approval would change something
             yield f"To approve it: {self._folder.command(f'approve {uid}')}"
         if record.rejection is None:
             yield f"To reject it:  {self._folder.command(f'reject {uid}')}"

@@ -1,6 +1,7 @@
 """Warn on the consent screen of earlier jobs that ran on the same data with another *roster*, or set of sites.
 
 Secure aggregation hides each site in a total. But the total of A, B, C and D minus that of A, B and C is D's own sum.
+A job's *analysis* is all that it may ask of the site, with the names of its sites and its data.
 """
 
 from collections.abc import Iterator
@@ -35,7 +36,8 @@ def _warning(sites: tuple[str, ...], jobs: list[str]) -> str:
 
 def _started(store: JobStore, record: JobRecord) -> Iterator[tuple[str, JobScope]]:
     """Yield the name and the analysis of each other job that has started at this site."""
-    for other in store.all()[0]:
+    records, _ = store.all()
+    for other in records:
         if other.start and other.notice.uid != record.notice.uid:
             with suppress(RefusedError):  # this version cannot read it
                 if analysis := store.analysis(other.notice.uid, other.notice.analysis):

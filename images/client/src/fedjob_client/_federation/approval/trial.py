@@ -20,8 +20,9 @@ from fedjob_protocol._privacy.accountant import MAX_TRAININGS
 def policy_to_check(site: SitePolicy, state_dir: Path) -> SitePolicy:
     """Return a federation's policy as it would apply once a job is approved and the keys are confirmed."""
     trust = AgentFolder(state_dir).trust()
-    is_waived = trust.newest is not None and trust.newest.digest in trust.without_secure_sums
-    return JobPolicy.model_construct(**dict(site), waives_secure_sums=is_waived)
+    keys = trust.newest  # the federation's current list of public keys
+    agreed_to_plain_sums = keys is not None and keys.digest in trust.without_secure_sums
+    return JobPolicy.model_construct(**dict(site), waives_secure_sums=agreed_to_plain_sums)
 
 
 def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> list[str]:
@@ -29,18 +30,20 @@ def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> list[str]
     analysis = mandate.analysis
     if analysis.code:
         return ["The job was not tried, since that would run its code."]
-    prepare_environment(os.environ)
+    prepare_environment(os.environ)  # has to come before NumPy is imported
     from fedjob_client._checks.member import site_values  # noqa: PLC0415 - imports NumPy
     from fedjob_client._checks.spending import Plan  # noqa: PLC0415
 
+    # The plan serves to forecast the privacy budget, whose accountant takes only so many trainings.
     rounds = min(max(analysis.rounds, 1), MAX_TRAININGS)
     plan = Plan.model_validate({"rounds": rounds, "training": analysis.training.model_dump()})
     try:
-        site = under_mandate(policy, mandate)
-        values = site_values(site, permitted(site, mandate.config), plan, lambda: state_dir)
+        job_policy = under_mandate(policy, mandate)
+        config = permitted(job_policy, mandate.config)  # the job as the site would run it
+        lines = site_values(job_policy, config, plan, lambda: state_dir)  # reads the rows
     except ClientError as error:
         return [
             f"The site would refuse the job: {explained(error)}",
             "Once the job is approved, the coordinator learns of this refusal.",
         ]
-    return values or ["The site would accept the job."]
+    return lines or ["The site would accept the job."]

@@ -35,7 +35,10 @@ _log = logging.getLogger(__name__)
 
 
 def site_offer(policy: SitePolicy, state_dir: Path, *, is_sent: bool = True) -> SiteOffer:
-    """Return the offer to send. It blocks while the rows are counted; raises `SettingsError`."""
+    """Return the offer. It blocks while the rows are counted; raises `SettingsError`.
+
+    Only an offer that ``is_sent`` makes the site remember its numbers of rows, which later offers then keep to.
+    """
     profiles = _counted(policy)
     for name, profile in profiles.items():
         if profile.problem:
@@ -50,7 +53,7 @@ def site_offer(policy: SitePolicy, state_dir: Path, *, is_sent: bool = True) -> 
 def _counted(policy: SitePolicy) -> dict[str, FileProfile]:
     profiles = read_profiles(policy, policy.data, only_counts=True)
     if len(profiles) > 1 and all(profile.problem for profile in profiles.values()):
-        # One file may have ended the process that read them all.
+        # One file may have crashed the process that read them all, so each gets a process of its own.
         return {name: read_profiles(policy, [name], only_counts=True)[name] for name in profiles}
     return profiles
 
@@ -58,18 +61,21 @@ def _counted(policy: SitePolicy) -> dict[str, FileProfile]:
 def unavailable_data(policy: SitePolicy, profiles: Mapping[str, FileProfile]) -> set[str]:
     """Return the names of the data sets whose files are absent or cannot be read."""
     names = {name for name, entry in policy.data.items() if is_absent_path(entry.path)}
-    has_own_trainer = policy.code == "Ask" or not all(name.startswith(BUILT_IN) for name in policy.trainers)
+    allows_custom_trainer = policy.code == "Ask" or not all(name.startswith(BUILT_IN) for name in policy.trainers)
     for name, profile in profiles.items():
-        may_have_other_arrays = has_own_trainer and declared_format(policy, name) == NPZ
-        is_private = name in policy.require.record_privacy  # one row can make a file unreadable
-        if profile.problem and not may_have_other_arrays and not is_private:
+        # A custom trainer may read an npz file that lacks the arrays that our reader expects.
+        may_have_other_arrays = allows_custom_trainer and declared_format(policy, name) == NPZ
+        # One row can make a file unreadable, and under differential privacy no single row may show.
+        has_record_privacy = name in policy.require.record_privacy
+        if profile.problem and not may_have_other_arrays and not has_record_privacy:
             names.add(name)
     return names
 
 
 def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Collection[str] = ()) -> SiteOffer:
     """Return the offer of a policy with these numbers of rows; raise `SettingsError` if it is too large."""
-    rule = policy.require.federation_rule or policy.require.secure_aggregation
+    secure_rule = policy.require.federation_rule or policy.require.secure_aggregation
+    # Allowing some built-in models also allows the algorithms that they need.
     implied = [name for name in implied_algorithms(policy.trainers) if name not in policy.algorithms]
     try:
         offer = SiteOffer(
@@ -79,12 +85,12 @@ def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Co
                 if is_data_name(name)
             },
             trainers=policy.trainers,
-            bases=tuple(base.stated for base in policy.bases) or None,
+            bases=tuple(base.stated for base in policy.bases) or None,  # pretrained models, without their folders
             algorithms=(*policy.algorithms, *implied),
             approval=policy.approval or ApprovalMode.ASK,
             accepts_code=policy.code == "Ask",
-            requires_secure_aggregation=rule is not None,
-            allow=tuple(map(str, rule.allow)) if rule else (),
+            requires_secure_aggregation=secure_rule is not None,
+            allow=tuple(map(str, secure_rule.allow)) if secure_rule else (),
             consents=_consents(policy),
         )
     except ValidationError as error:
@@ -117,7 +123,7 @@ def _data_set(policy: SitePolicy, name: str, rows: int | None, *, is_unavailable
     )
     label = None
     classes = None
-    if has_examples(policy, name):
+    if has_examples(policy, name):  # images or texts
         parameters = entry.model_extra or {}
         label = parameters.get("label")
         classes = class_names(parameters.get("classes"))

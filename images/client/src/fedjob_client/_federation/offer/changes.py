@@ -17,6 +17,7 @@ from fedjob_client._policy.policy_file import parse_policy
 from fedjob_client.errors import SettingsError
 
 _PART: Final = r'"(?:[^"\\]|\\.)*"|[^."=]+'
+"""One name of a key: in double quotes, or without dots, quotes and equals signs."""
 _KEY: Final = rf"(?:{_PART})(?:\.(?:{_PART}))*"
 _SETTING: Final = re.compile(rf"({_KEY})=(.+)", re.DOTALL)
 
@@ -70,7 +71,7 @@ def read_removal(key: str) -> Change:
 def changed(document: Document, changes: Iterable[Change]) -> Document:
     """Return a copy with the changes; raise `SettingsError`."""
     for change in changes:
-        document = _changed(document, change, 0)
+        document = _changed(document, change, depth=0)
     return document
 
 
@@ -78,21 +79,24 @@ def _changed(mapping: Any, change: Change, depth: int) -> Document:
     """Apply a change from one level of its path on. Mappings are copied, since a YAML alias may share them."""
     above = change.path[:depth]
     key = change.path[depth]
-    if is_offer(above) and isinstance(mapping, list):
+    has_columns = is_offer(above)  # the path is data.NAME.offer
+    if has_columns and isinstance(mapping, list):
         try:
-            mapping = by_name(mapping)
+            mapping = by_name(mapping)  # [age, sex] becomes {age: {}, sex: {}}
         except ValueError as error:
             raise SettingsError(f"{dotted_key(*above)}: {error}") from None
     if not isinstance(mapping, dict | None):
         raise SettingsError(f"{change.key}: {dotted_key(*above) or 'the policy'} is not a mapping; set it as a whole")
     copy = dict(mapping or {})
-    normalised = name_key if is_offer(above) else str
+    # Names of columns match whatever their letter case and blanks. The policy's own spelling is kept.
+    normalised = name_key if has_columns else str
     key = next((known for known in copy if normalised(known) == normalised(key)), key)
-    if change.value is None and key not in copy:  # a misspelt column would stay offered
+    is_removal = change.value is None
+    if is_removal and key not in copy:  # a misspelt column would stay offered
         raise SettingsError(f'{change.key} is not in the policy; correct it, and put a name with a dot in "quotes"')
     if depth + 1 < len(change.path):
         copy[key] = _changed(copy.get(key), change, depth + 1)
-    elif change.value is None:
+    elif is_removal:
         del copy[key]
     else:
         copy[key] = change.value

@@ -17,6 +17,7 @@ from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.wire import printable
 
 _Repeated: TypeAlias = Annotated[tuple[str, ...], Parameter(show_default=False, allow_config=False)]
+"""An option that may be given several times, and is never taken from the environment."""
 
 
 def add_commands(app: App) -> None:
@@ -55,9 +56,10 @@ def offer(
         if data:
             editor = PolicyEditor(folder)
             draft = editor.draft(_named_paths(data), settings)
-            say(*draft.consent)
+            say(*draft.consent)  # the lines that describe what would be offered
             require_consent("Offer this?", "--yes", is_given=yes)
-            say(*editor.store(draft.text, [*(f"--data {option}" for option in data), *settings]))
+            as_typed = [*(f"--data {option}" for option in data), *settings]  # for the audit log
+            say(*editor.store(draft.text, as_typed))
         elif output == "json":
             say(site_offer(folder.policy(), folder.state_dir, is_sent=False).model_dump_json(by_alias=True))
         else:
@@ -97,6 +99,7 @@ def _named_paths(texts: Sequence[str]) -> dict[str, str]:
 
 @contextmanager
 def _reporting() -> Iterator[None]:
+    """End the program with one line for an expected error."""
     escape_unencodable_output()
     try:
         yield

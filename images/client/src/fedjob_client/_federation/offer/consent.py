@@ -43,11 +43,7 @@ def described(
     sections = {
         "The coordinator sees:": _seen(without_personal_values(offer, profiles)),
         "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles, command),
-        "Please check (this stays at your site):": (
-            f"{name}: {line}"
-            for name in policy.data
-            for line in DataWarnings(policy, name, command).of(profiles.get(name))
-        ),
+        "Please check (this stays at your site):": _warnings(policy, profiles, command),
     }
     lines = []
     for title, section in sections.items():
@@ -56,11 +52,17 @@ def described(
     return lines
 
 
+def _warnings(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: Callable[[str], str]) -> Iterator[str]:
+    for name in policy.data:
+        for line in DataWarnings(policy, name, command).of(profiles.get(name)):
+            yield f"{name}: {line}"
+
+
 def _seen(offer: SiteOffer) -> Iterator[str]:
     for name, data in offer.data.items():
         yield from _data_lines(name, data)
     yield f"trainers: {', '.join(offer.trainers) or 'none'}"
-    if offer.bases:
+    if offer.bases:  # pretrained models
         yield f"bases: {', '.join(offer.bases)}"
     yield f"algorithms: {', '.join(offer.algorithms) or 'none'}"
     if offer.approval is ApprovalMode.ASK:
@@ -72,14 +74,15 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     demand = "required" if offer.requires_secure_aggregation else "not required"
     exceptions = f", but with {' and '.join(offer.allow)}" if offer.allow else ""
     yield f"secure aggregation: {demand}{exceptions}"
-    for workload in all_policies():
+    for workload in all_policies():  # each built-in kind of job, such as boosted trees
         yield from workload.trainer_warnings(offer.trainers)
     for consent in offer.consents:
         yield f"jobs may {_CONSENTS[consent]} (statistics.{consent})"
 
 
 def _data_lines(name: str, data: OfferedDataSet) -> Iterator[str]:
-    unit = "examples" if data.format in EXAMPLES else "rows"
+    has_images_or_texts = data.format in EXAMPLES
+    unit = "examples" if has_images_or_texts else "rows"
     if data.is_unavailable:
         size = "unavailable"
     elif data.rows is None:
@@ -113,6 +116,7 @@ def _content(column: OfferedColumn) -> str:
 
 
 def _left_out(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: Callable[[str], str]) -> Iterator[str]:
+    """Yield a line for each column of the files that the policy does not offer, with the reason."""
     for name, profile in profiles.items():
         offered = column_terms(policy, name)
         if not offered:  # the policy lists no columns, so jobs see all
@@ -121,9 +125,10 @@ def _left_out(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: 
         for column in hidden:
             if column.kind is None:
                 reason = f"cannot be read: {in_policy_terms(column.problem or '', name)}"
-            elif column.caution:
+            elif column.caution:  # such as "seems to have names"
                 key = dotted_key("data", name, "offer", column.name, "kind")
-                reason = f"{column.caution}; to offer it: {command(shlex.quote(f'{key}={column.kind}'))}"
+                setting = shlex.quote(f"{key}={column.kind}")
+                reason = f"{column.caution}; to offer it: {command(setting)}"
             elif column.kind in (Kind.NUMBER, Kind.CATEGORY):
                 reason = "is not offered"
             else:

@@ -3,6 +3,10 @@
 The draft offers the columns with numbers or categories, and leaves out identifiers, dates and free text. The owner's
 ``--set KEY=VALUE`` are *changes*, which win over anything that is drafted. A *document* is a policy's parsed YAML, an
 *entry* is one of its data sets, and a *profile* summarises an entry's file. Nothing is stored here.
+
+A change's path is its key in parts, such as ``("data", "patients", "offer", "age")``. An entry's ``offer`` lists the
+columns that jobs may see, and its *roles* are the columns of the patient and of the split. *Examples* are images or
+texts. A *workload* is a built-in kind of job, such as boosted trees.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -120,7 +124,7 @@ def _usual_models(formats: set[str | None]) -> list[str]:
     if formats and formats.issubset(EXAMPLES):
         return []
     has_arrays = bool(formats - {TABLE, *EXAMPLES})
-    models = extra_models()
+    models = extra_models()  # those that workloads add to every draft
     for name, traits in MODEL_TRAITS.items():
         if name in WORKLOAD_OF_MODEL or traits.outcome is Outcome.NONE:
             continue
@@ -144,7 +148,7 @@ def with_data(
     # A column, or a part of its description, can only be removed once it has been drafted.
     late_changes = [change for change in changes if _removes_from_offer(change)]
     early_changes = [change for change in changes if change not in late_changes]
-    with_whole_offer = {change.path[1] for change in changes if _sets_whole_offer(change)}
+    with_whole_offer = {_data_name(change) for change in changes if _sets_whole_offer(change)}
 
     # The owner's settings say how the files are read.
     document = changed(parse_policy(text) or {}, [*_entries(data, changes), *early_changes])
@@ -162,7 +166,7 @@ def with_data(
     if proposals := _proposals(policy, added_profiles, declined):
         document = changed(document, proposals)
         policy = edited_policy(document, file)
-        profiles |= read_profiles(policy, {change.path[1] for change in proposals})
+        profiles |= read_profiles(policy, {_data_name(change) for change in proposals})
 
     for name in added:
         _check_is_strict(policy, name)
@@ -170,18 +174,21 @@ def with_data(
             entry = _drafted(name, document["data"][name], profiles[name], is_whole=name in with_whole_offer)
             entry = with_classes(entry, profiles[name])
             document = changed(document, [Change(("data", name), entry)])
-    if not any(change.path == ("trainers",) for change in changes):
+    owner_sets_trainers = any(change.path == ("trainers",) for change in changes)
+    if not owner_sets_trainers:
         document = with_trainer(document, policy, examples)
 
     text = rewritten(text, changed(document, late_changes))
     policy = checked(text, file, federation)
-    return Draft(text, described(policy, profiles, state_dir, "--set {}".format))
+    consent = described(policy, profiles, state_dir, command=lambda setting: f"--set {setting}")
+    return Draft(text, consent)
 
 
 def consent_lines(policy: SitePolicy, state_dir: Path | None = None) -> list[str]:
     """Return the lines for a policy that exists; raise `ClientError`."""
-    command = AgentFolder(state_dir or Path(), is_default=state_dir is None).command
-    return described(policy, read_profiles(policy, policy.data), state_dir, lambda words: command(f"set {words}"))
+    folder = AgentFolder(state_dir or Path(), is_default=state_dir is None)
+    profiles = read_profiles(policy, policy.data)
+    return described(policy, profiles, state_dir, command=lambda setting: folder.command(f"set {setting}"))
 
 
 def checked(text: str, file: Path, federation: str) -> SitePolicy:
@@ -192,16 +199,17 @@ def checked(text: str, file: Path, federation: str) -> SitePolicy:
     check_record_rules(policy)
     if (rule := policy.require.federation_rule) and rule.federation != federation:
         raise SettingsError(f"require.secureAggregation names {rule.federation}; write {federation}")
-    stated_offer(policy, {})
+    stated_offer(policy, rows={})  # raises if it does not fit into the catalogue
     return policy
 
 
 def check_data_names(policy: SitePolicy, before: Document | None, changes: Iterable[Change]) -> None:
     """Raise `SettingsError` if a setting has created a data set without a file, as a misspelt name does."""
-    names = {change.path[1] for change in changes if change.path[0] == "data" and len(change.path) > 2}
+    within_entries = [change for change in changes if change.path[0] == "data" and len(change.path) > 2]
+    names = {_data_name(change) for change in within_entries}
     for name in names & policy.data.keys():
         entry = policy.data[name]
-        if entry.path or entry.name:
+        if entry.path or entry.name:  # a format alone will do, as for synthetic data
             continue
         earlier_names = (before or {}).get("data") or ()
         if name not in earlier_names:
@@ -209,23 +217,34 @@ def check_data_names(policy: SitePolicy, before: Document | None, changes: Itera
 
 
 def absolute(change: Change) -> Change:
-    """Resolve a file from the current folder, since the policy is in another."""
-    if change.path[0] == "bases":
-        return Change(change.path, _with_folders(change.value, is_folder=len(change.path) > 1))
-    is_file = len(change.path) == 3 and change.path[0] == "data" and change.path[2] in ("path", *TEST_PATHS)
-    if not is_file or not isinstance(change.value, str) or url_parts(change.value):
-        return change
-    return Change(change.path, str(Path(expanduser(change.value)).absolute()))  # noqa: PTH111 - never raises
+    """Make the files in a change absolute. They are typed in the current folder, but the policy is in another."""
+    match change.path:
+        case ("bases", *below):
+            return Change(change.path, _with_folders(change.value, is_folder=bool(below)))
+        case ("data", _, field) if field in ("path", *TEST_PATHS):
+            is_local_file = isinstance(change.value, str) and not url_parts(change.value)
+            return Change(change.path, _absolute_path(change.value)) if is_local_file else change
+        case _:
+            return change
+
+
+def _absolute_path(path: str) -> str:
+    return str(Path(expanduser(path)).absolute())  # noqa: PTH111 - never raises
+
+
+def _data_name(change: Change) -> str:
+    """Return NAME for a change of ``data.NAME``, or of a key below it."""
+    return change.path[1]
 
 
 def _with_folders(value: Any, *, is_folder: bool) -> Any:
-    """Resolve the values of the mappings in ``bases``."""
+    """Make the folders of pretrained models absolute. ``bases`` has plain names, and mappings of names to folders."""
     if isinstance(value, list):
         return [_with_folders(item, is_folder=False) for item in value]
     if isinstance(value, dict):
         return {name: _with_folders(item, is_folder=True) for name, item in value.items()}
     is_path = is_folder and isinstance(value, str) and value
-    return str(Path(expanduser(value)).absolute()) if is_path else value  # noqa: PTH111 - never raises
+    return _absolute_path(value) if is_path else value
 
 
 def _format(path: str) -> str | None:
@@ -243,8 +262,9 @@ def _entries(data: Mapping[str, str | Path], changes: Sequence[Change]) -> Itera
                 f"--data: {name!r} is no name for jobs; use up to 63 letters and digits, as in patients"
             )
         path_change = absolute(Change(("data", name, "path"), str(file)))
-        if reader := example_format(name, path_change.value, changes) or _format(path_change.value):
-            yield Change(("data", name, "name"), reader)
+        data_format = example_format(name, path_change.value, changes) or _format(path_change.value)
+        if data_format:
+            yield Change(("data", name, "name"), data_format)
         yield path_change
 
 
@@ -255,6 +275,7 @@ def _declines_role(change: Change, names: Iterable[str]) -> bool:
 
 
 def _removes_from_offer(change: Change) -> bool:
+    """Return whether a change removes a key below ``data.NAME.offer``."""
     return change.value is None and len(change.path) > 3 and is_offer(change.path[:3])
 
 
@@ -264,8 +285,8 @@ def _sets_whole_offer(change: Change) -> bool:
 
 
 def _check_is_strict(policy: SitePolicy, name: str) -> None:
-    is_surveyed = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
-    if is_surveyed and not (policy.strict and policy.statistics):
+    sends_summaries = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
+    if sends_summaries and not (policy.strict and policy.statistics):
         raise SettingsError(f"the offer of {name} needs a strict policy; add --set strict=true --set statistics={{}}")
 
 
@@ -284,12 +305,16 @@ def _roles(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[Chan
     settled = set_parameters(policy.data[name].model_extra).keys()
     if profile.likely_group is not None and "group" not in settled:
         yield Change(("data", name, "group"), profile.likely_group)
-    if profile.likely_split is not None and not profile.split_parts_patients and not settled & {"heldOut", "testPath"}:
+    has_other_split = "heldOut" in settled or "testPath" in settled
+    if profile.likely_split is not None and not profile.split_parts_patients and not has_other_split:
         yield Change(("data", name, "split"), profile.likely_split)
 
 
 def _requested(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[Change]:
-    """Declare those categories ordinary that a draft would leave out, but that the owner has put into the offer."""
+    """List in ``categorical`` the columns that look personal, but that the owner has put into the offer.
+
+    Otherwise the site could take them for identifiers, and keep them from jobs.
+    """
     offered = {*map(name_key, offered_columns(policy.data[name]))}
     suspect = (column for key, column in profile.columns.items() if key in offered and column.caution)
     if requested := [column.name for column in suspect if column.kind is Kind.CATEGORY]:
@@ -298,7 +323,7 @@ def _requested(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[
 
 
 def _named_columns(document: Document, names: Iterable[str]) -> Iterable[Change]:
-    """Add the columns that other settings name to an offer that is not complete yet, which would hide them."""
+    """Add the columns that settings such as ``label`` name to a partial ``offer``, which would otherwise hide them."""
     entries = document.get("data")
     if not isinstance(entries, dict):
         return
@@ -315,7 +340,10 @@ def _named_columns(document: Document, names: Iterable[str]) -> Iterable[Change]
 
 
 def _drafted(name: str, entry: Document, profile: FileProfile, *, is_whole: bool) -> Document:
-    """Complete an entry with the offer of its columns; raise `DataError` if its file cannot be offered."""
+    """Complete an entry with the offer of its columns; raise `DataError` if its file cannot be offered.
+
+    ``is_whole`` is true if the owner has set the entire entry or its entire ``offer``, and not single columns.
+    """
     key = dotted_key("data", name)
     if profile.problem:
         raise DataError(in_policy_terms(profile.problem, name))

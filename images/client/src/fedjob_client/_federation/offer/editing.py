@@ -3,6 +3,9 @@
 A *change* is one ``KEY=VALUE`` or ``--unset KEY``. The editor refuses changes that would make every job fail, or that
 offer more than they seem to. It checks them against *profiles*, summaries of the site's files. Then it writes a line
 to the audit log and replaces the file, which the running agent notices.
+
+A change's path is its key in parts, such as ``("data", "patients", "offer", "age", "unit")``. A data set's ``offer``
+lists the columns that jobs may see. Each may state its ``categories``, and have a *rule* that recodes it.
 """
 
 import errno
@@ -55,15 +58,17 @@ class PolicyEditor:
         document = changed(self._document, changes)
         text = rewritten(self._text, document)
         policy = checked(text, self._file, self._federation)
-        if stale := [*_replaced_categories(policy, changes), *self._recoded_categories(policy, changes)]:
-            text = rewritten(self._text, changed(document, stale))
+        category_changes = [*_replaced_categories(policy, changes), *self._recoded_categories(policy, changes)]
+        if category_changes:
+            text = rewritten(self._text, changed(document, category_changes))
             policy = checked(text, self._file, self._federation)
         _check_stays_listed(policy, changes)
         check_data_names(policy, self._document, changes)
         names = [name for name in policy.data if any(_affects(change, name) for change in changes)]
         profiles = read_profiles(policy, names)
+        data_changes = [change for change in changes if change.path[0] == "data"]
         for name in names:
-            if any(change.path[0] == "data" and _affects(change, name) for change in changes):
+            if any(_affects(change, name) for change in data_changes):
                 _check_fit(policy, name, profiles.get(name))
 
         warnings = []
@@ -91,7 +96,8 @@ class PolicyEditor:
                     continue
                 change = Change((*path, "categories"), _renamed_categories(column) or None)
                 document = changed(self._document, [*changes, change])
-                checked(rewritten(self._text, document), self._file, self._federation)  # words may not fit its kind
+                # This raises if the new names do not fit the column's kind. The categories then stay as they are.
+                checked(rewritten(self._text, document), self._file, self._federation)
                 yield change
 
     def store(self, text: str, settings: Sequence[str]) -> list[str]:
@@ -102,10 +108,12 @@ class PolicyEditor:
         backup = self._folder.path / "site.yaml.old"
         file = self._file.resolve()
         with self._folder.locked():
-            if read_document(file)[0] != self._text:
+            current_text, _ = read_document(file)
+            if current_text != self._text:
                 raise SettingsError(f"{self._file} has changed meanwhile; run the command again")
             try:
-                if Counter(comments(self._text)) - Counter(comments(text)):
+                lost_comments = Counter(comments(self._text)) - Counter(comments(text))
+                if lost_comments:
                     write_durably(backup, [self._text.encode()])
                     lines.append(f"some comments could not be kept; the former text is in {backup}")
                 if not all(os.access(path, os.W_OK) for path in (file, file.parent)):
@@ -129,6 +137,7 @@ def _replace(file: Path, text: str) -> None:
 
 
 def _affects(change: Change, name: str) -> bool:
+    """Return whether a change can alter a data set's profile: one of all ``data``, of its entry, or of ``minCell``."""
     return change.path[:2] in (("data",), ("data", name), ("statistics", "minCell"))
 
 
@@ -137,9 +146,10 @@ def _check_stays_listed(policy: SitePolicy, changes: Iterable[Change]) -> None:
     for change in changes:
         if not is_offer(change.path):
             continue
-        entry = policy.data.get(change.path[1])
+        _, data_name, _ = change.path  # data.NAME.offer
+        entry = policy.data.get(data_name)
         if entry is not None and not offered_columns(entry):
-            remedy = f"to withdraw the data set, use --unset {dotted_key(*change.path[:2])}"
+            remedy = f"to withdraw the data set, use --unset {dotted_key('data', data_name)}"
             raise SettingsError(f"without {change.key}, jobs could use all columns; {remedy}")
 
 
@@ -151,7 +161,9 @@ def _check_fit(policy: SitePolicy, name: str, profile: FileProfile | None) -> No
         raise DataError(f"nothing was changed: {in_policy_terms(profile.problem, name)}")
     if not profile.columns:  # only tables list theirs
         return
-    named = [*offered_columns(policy.data[name]), *(policy.data[name].model_extra or {}).get("ignore", ())]
+    entry = policy.data[name]
+    parameters = entry.model_extra or {}
+    named = [*offered_columns(entry), *parameters.get("ignore", ())]
     if lacking := sorted({*map(name_key, named)} - profile.columns.keys()):
         _check_not_renamed(policy, name, profile, lacking[0])
         remedy = "correct the name, or in the same command set its `from` or --unset it"
@@ -202,7 +214,8 @@ def _replaced_categories(policy: SitePolicy, changes: Iterable[Change]) -> Itera
     """Remove the categories that have become missing values, which a job would otherwise take for classes."""
     for path, column in _columns_with(policy, changes, "missingValues", "missing").items():
         remaining = _remaining_categories(column)
-        if len(remaining) < len(column.categories or ()) and column.rule().keys() <= {"from", "missing"}:
+        has_lost_some = len(remaining) < len(column.categories or ())
+        if has_lost_some and column.rule().keys() <= {"from", "missing"}:  # another rule could produce them again
             yield Change((*path, "categories"), remaining or None)
 
 

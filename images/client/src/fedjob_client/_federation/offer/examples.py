@@ -39,14 +39,20 @@ _JSON_LINES: Final = frozenset({".jsonl", ".ndjson"})
 
 def example_format(name: str, path: str, changes: Sequence[Change]) -> str | None:
     """Return ``images`` or ``texts`` if a new entry has those, by the owner's settings or else by its path."""
-    of_entry = [change for change in changes if len(change.path) > 2 and change.path[:2] == ("data", name)]
-    settings = {change.path[2]: change.value for change in of_entry}
-    if "name" in settings:
+    settings = {}
+    for change in changes:
+        match change.path:
+            case ("data", data_name, field, *_) if data_name == name:
+                settings[field] = change.value
+            case _:
+                continue
+    if "name" in settings:  # an entry's `name` is its format
         return settings["name"] if settings["name"] in EXAMPLES else None
     suffixes = {suffix.lower() for suffix in PurePath(path).suffixes[-2:]}  # the last may be that of a compression
-    if settings.keys() & TEXT_COLUMNS or suffixes & _JSON_LINES:
+    names_text_column = bool(settings.keys() & TEXT_COLUMNS)
+    if names_text_column or suffixes & _JSON_LINES:
         return TEXTS
-    if "file" in settings:
+    if "file" in settings:  # the column of a table that names each image's file
         return IMAGES
     files = (file for _, _, names in os.walk(path) for file in names if not file.startswith("."))
     has_images = Path(path).is_dir() and any(file.lower().endswith(_IMAGE_SUFFIXES) for file in files)
@@ -65,7 +71,7 @@ def check_named_texts(policy: SitePolicy, name: str) -> None:
 
 
 def with_classes(entry: Document, profile: FileProfile) -> Document:
-    """Add the common classes to an entry that lists none."""
+    """Add the classes that enough patients have to an entry that lists none, unless there are suspiciously many."""
     label = profile.label
     if "classes" in entry or label is None or label.caution or len(label.common) < 2:
         return entry
@@ -76,10 +82,10 @@ def with_trainer(document: Document, policy: SitePolicy, names: Iterable[str]) -
     """Allow the built-in model that fits each of some entries."""
     trainers = list(policy.trainers)
     for name in names:
-        reader = declared_format(policy, name)
-        is_unlabelled_text = reader == TEXTS and "label" not in set_parameters(policy.data[name].model_extra)
+        data_format = declared_format(policy, name)
+        is_unlabelled_text = data_format == TEXTS and "label" not in set_parameters(policy.data[name].model_extra)
         for model, traits in MODEL_TRAITS.items():
-            fits = traits.data_set == reader and traits.generates_text == is_unlabelled_text
+            fits = traits.data_set == data_format and traits.generates_text == is_unlabelled_text
             if fits and BUILT_IN + model not in trainers:
                 trainers.append(BUILT_IN + model)
     if len(trainers) == len(policy.trainers):

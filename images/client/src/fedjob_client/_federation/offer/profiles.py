@@ -2,6 +2,9 @@
 
 The draft of a policy, its warnings and the catalogue's number of rows come from them. A profile stays at the site. A
 child process reads the files, so that the long-running agent keeps neither rows nor NumPy in memory.
+
+A column's *key* is its normalised name. ``minCell`` is the fewest patients who must share a value before it may be
+named. A policy declares a column *ordinary* by listing it in ``numeric`` or ``categorical``, or as the outcome.
 """
 
 import subprocess
@@ -50,9 +53,11 @@ class ColumnProfile(Message):
     common: tuple[int | Line, ...] = ()
     """Of a category, or of a few codes: the values with at least ``minCell`` patients."""
     has_rare: bool = False
+    """True if it also has values with fewer patients."""
     rarely_used: tuple[Line, ...] = ()
     """The policy's categories that some patients have, but fewer than ``minCell``."""
     has_small_group: bool = False
+    """True if sums over it could single out fewer than ``minCell`` patients."""
     likely_missing_codes: tuple[int | float, ...] = ()
     """Numbers that may stand for a missing value."""
     caution: Line | None = None
@@ -102,31 +107,36 @@ PROFILES: Final = TypeAdapter(dict[str, FileProfile])
 
 def min_cell(policy: SitePolicy) -> int:
     """Return the fewest patients that a value needs to be named."""
-    return (policy.statistics or Disclosure()).min_cell
+    limits = policy.statistics or Disclosure()
+    return limits.min_cell
 
 
 def read_profiles(policy: SitePolicy, names: Iterable[str], *, only_counts: bool = False) -> dict[str, FileProfile]:
     """Read those of some data sets that are tables, arrays, images or texts. A failure is in the profile."""
-    queries = {
-        name: FileQuery(
+    queries = {}
+    for name in names:
+        entry = policy.data[name]
+        if not entry.path or not _is_readable(policy, name):
+            continue
+        queries[name] = FileQuery(
             format=declared_format(policy, name),
-            path=path,
-            parameters=policy.data[name].model_extra or {},
+            path=entry.path,
+            parameters=entry.model_extra or {},
             offered=column_terms(policy, name),
-            listed=listed_kinds(policy.data[name]),
+            listed=listed_kinds(entry),
             min_cell=min_cell(policy),
             only_counts=only_counts,
         )
-        for name in names
-        if (path := policy.data[name].path) and _is_readable(policy, name)
-    }
     return PROFILES.validate_json(_in_child(queries)) if queries else {}
 
 
 def _is_readable(policy: SitePolicy, name: str) -> bool:
-    reader = declared_format(policy, name)
-    is_surveyed = reader == TABLE or has_examples(policy, name)
-    return reader in (NPZ, CSV) or (is_surveyed and policy.statistics is not None)
+    data_format = declared_format(policy, name)
+    if data_format in (NPZ, CSV):
+        return True
+    # Jobs on tables, images and texts need summaries, which a policy allows only with `statistics`.
+    needs_statistics = data_format == TABLE or has_examples(policy, name)
+    return needs_statistics and policy.statistics is not None
 
 
 def _in_child(queries: dict[str, FileQuery]) -> bytes:
@@ -136,7 +146,7 @@ def _in_child(queries: dict[str, FileQuery]) -> bytes:
     try:
         return subprocess.run(command, input=body, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
     except subprocess.CalledProcessError as error:
-        last_line = error.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        _, _, last_line = error.stderr.decode(errors="replace").strip().rpartition("\n")
         cause = f"its reader ended with code {error.returncode}: {last_line or 'check that there is enough memory'}"
     except (OSError, subprocess.TimeoutExpired) as error:
         cause = str(error)

@@ -3,6 +3,10 @@
 A *profile* summarises a file for the draft of a policy and for its warnings, and stays at the site. Its main task is to
 notice columns that identify patients, and to count values by patients instead of rows. A *grid* is a table's cells as
 text, a *place* is a column's position, and a *declared* column is one that the policy names as ordinary.
+
+A column's *key* is its normalised name, and its *terms* are the kind, unit and categories that the policy states.
+``group`` is the column of the patient's id, and a *stand-in* is a column that behaves like one. ``min_cell`` is the
+fewest patients who must share a value before it may be named. *Examples* are images or texts.
 """
 
 import re
@@ -98,15 +102,14 @@ def _csv(query: FileQuery) -> FileProfile:
     parameters = query.parameters
     form = FileFormat(**{name: value for name, value in parameters.items() if name in FileFormat.model_fields})
     wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(parameters.get("group"))
-    declared = {
-        name_key(name) for name in (parameters.get("label"), *(parameters.get("features") or ())) if name is not None
-    }
+    named_columns = [parameters.get("label"), *(parameters.get("features") or ())]
+    declared = {name_key(name) for name in named_columns if name is not None}
     try:
-        grid = read_grid(Path(local_copy(query.path)), form, wanted, [])
-        grid, likely = _with_patients(grid, form, wanted, declared, [])
+        grid = read_grid(Path(local_copy(query.path)), form, wanted, notes=[])
+        grid, likely = _with_patients(grid, form, wanted, declared, notes=[])
     except ClientError:
         return FileProfile()
-    if grid.patients is None:
+    if grid.patients is None:  # no patient has several rows
         return FileProfile()
     likely_group = None if likely is None else grid.name(likely)
     return FileProfile(patients=patient_total(grid.rows, grid.patients), likely_group=likely_group)
@@ -116,7 +119,9 @@ def _examples(path: Path, query: FileQuery) -> FileProfile:
     has_patients = not query.parameters.keys().isdisjoint({"groupPattern", "group_pattern"})
     is_folder = query.format == IMAGES and path.is_dir() and "file" not in query.parameters
     if query.only_counts and is_folder and not has_patients:
-        return FileProfile(rows=len(list_folder(path, only_held_out=False, classes=frozenset()).files))  # decodes none
+        listing = list_folder(path, only_held_out=False, classes=frozenset())  # decodes no image
+        return FileProfile(rows=len(listing.files))
+    # Without the policy's classes, so that those which it lacks are counted too.
     parameters = {key: value for key, value in query.parameters.items() if key != "classes"}
     site = ExampleTable(DataConfig(name=query.format, path=query.path, parameters=parameters))
     unusable = [f"{site.unreadable} examples cannot be used, and are left out"] if site.unreadable else []
@@ -139,16 +144,19 @@ def _classes(site: ExampleTable, patients: Array | None, query: FileQuery) -> Co
     """Describe the label of images or texts, given the patient of each example in the first file or folder."""
 
     def counted(rows: Rows, numbers: Array, owners: Array | None) -> Counter[str]:
+        """Count each class in the rows with these numbers: its patients, or without ``owners`` its examples."""
         sizes = patients_by_code(rows.label.values[numbers], patients_of(owners, numbers))
-        return +Counter(dict(zip(rows.label.levels, sizes.tolist(), strict=False)))
+        pairs = zip(rows.label.levels, sizes.tolist(), strict=False)
+        return Counter({level: size for level, size in pairs if size > 0})
 
     train = site.train
     test = site.test
     trained = counted(train, train.numbers, patients)
-    examples = counted(train, train.numbers, None) + counted(test, test.numbers, None)
+    examples = counted(train, train.numbers, owners=None) + counted(test, test.numbers, owners=None)
+    are_from_one_file = test.listing is train.listing
     if patients is None:
         counts = examples
-    elif test.listing is train.listing:
+    elif are_from_one_file:
         counts = counted(train, np.union1d(train.numbers, test.numbers), patients)
     else:
         counts = trained
@@ -179,6 +187,7 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     declared = {*query.listed, *outcome}
     terms = {key: ColumnTerms(kind=kind) for key, kind in query.listed.items()} | query.offered
 
+    # The policy's names help to find the header; a number is a column's position.
     expected = frozenset(key for key in (*query.offered, *declared) if not key.isdecimal())
     wanted = Wanted(expected=expected, only=frozenset()).with_roles(settings.group, settings.split)
     raw = read_grid(path, settings, wanted, notes)
@@ -186,7 +195,7 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     if not query.offered and not query.only_counts:
         remedy = "list some in data.parameters.offer, or set data.parameters.name to csv"
         check_limit(len(raw.columns) - len(wanted.ignored), MAX_COLUMNS, "columns", remedy)
-    grid = recoded(raw, settings, wanted, [])
+    grid = recoded(raw, settings, wanted, notes=[])
     grid, likely_group = _with_patients(grid, settings, wanted, declared, notes)
     keys = _keys(grid)
     identifiers = {key for key, stated in terms.items() if stated.kind is Kind.IDENTIFIER}
@@ -199,10 +208,11 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     split = _split_place(grid, cells, wanted.split, query.path)
     columns, usable = _columns(grid, cells, terms, declared, query.min_cell)
 
+    # Look for further columns that identify patients.
     known_patients = without_guess.patients
     suspects = stand_ins(usable) if known_patients is None else second_ids(usable, known_patients)
     id_codes = roles.identifier_codes(grid, settings)
-    id_keys = {keys[place] for place, codes in id_codes.items() if codes.max() >= MAX_LISTED}
+    id_keys = {keys[place] for place, codes in id_codes.items() if codes.max() >= MAX_LISTED}  # codes count from 0
     for key in usable.keys() - declared:
         column = _with_caution(columns[key], usable[key], is_stand_in=key in suspects, is_id=key in id_keys)
         stated_categories = terms.get(key, ColumnTerms()).categories or ()
@@ -213,13 +223,14 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     numeric_ids = [key for key, column in columns.items() if column.is_numeric_id]
     if patients is None and numeric_ids:
         likely_group = keys.index(numeric_ids[0])
-        patients = roles.patient_keys(grid, likely_group, settings, [])
+        patients = roles.patient_keys(grid, likely_group, settings, notes=[])
 
     likely_split = None
     if split is not None and keys[split] not in declared:
         columns[keys[split]] = columns[keys[split]].model_copy(update={"caution": "marks training and test rows"})
         if wanted.split is None:
             likely_split = grid.name(split)
+    is_header_guessed = bool(raw.header) and settings.header is None
     return FileProfile(
         rows=grid.rows,
         columns=columns,
@@ -229,7 +240,7 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
         split_parts_patients=split is not None and roles.parts_patients(cells.texts(split), patients),
         has_header=grid.header is not None,
         begins_with_row=grid.header is None and grid.line_of(0) == 1,
-        has_doubtful_header=bool(raw.header) and settings.header is None and _has_row_as_names(raw),
+        has_doubtful_header=is_header_guessed and _has_row_as_names(raw),
         notes=tuple(dict.fromkeys(notes)),
     )
 
@@ -264,11 +275,12 @@ def _with_patients(
         grid = roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
     identifiers = roles.identifier_codes(grid, settings)
     likely = roles.likely_group(grid, identifiers, declared)
-    if grid.patients is not None or likely is None:
+    group_has_repeats = grid.patients is not None
+    if group_has_repeats or likely is None:
         return grid, None
     if wanted.group is not None and not roles.is_repeated(identifiers[likely]):
         return grid, None
-    patients = roles.patient_keys(grid, likely, settings, [])
+    patients = roles.patient_keys(grid, likely, settings, notes=[])
     if roles.means_person(grid, likely):
         grid = grid.changed(likely, kind=Kind.IDENTIFIER)
     return roles.by_patient(grid, patients), likely
@@ -284,15 +296,20 @@ def _split_place(grid: Grid, cells: Columns, key: str | None, source: str) -> in
 
 
 def _has_row_as_names(grid: Grid) -> bool:
-    """Return whether many names have the form of cells below them. One word among numbers misleads the reader."""
+    """Return whether a third of the names have the form of cells below them, and so may be a patient's row.
+
+    The reader takes a first row for the header if it has even one word above a column of numbers.
+    """
     alike = []
     for place, cells in enumerate(grid.columns):
         name = _pattern(grid.name(place))
-        values = distinct(cells[:SAMPLE_ROWS])[0].to_pylist()
-        if name in map(_pattern, values):
+        values, _ = distinct(cells[:SAMPLE_ROWS])
+        if name in map(_pattern, values.to_pylist()):
             alike.append(name)
-    # A column "smoker" may have the value "smoker".
-    return 3 * len(alike) >= len(grid.columns) and (len(alike) > 1 or "0" in alike[0])
+    if 3 * len(alike) < len(grid.columns):
+        return False
+    # A single match counts only if it has a number, since a column "smoker" may have the value "smoker".
+    return len(alike) > 1 or "0" in alike[0]
 
 
 def _pattern(text: str) -> str:
@@ -317,7 +334,8 @@ def _columns(
         except DataError as error:
             profiles[key] = ColumnProfile(name=grid.name(place), problem=str(error))
             continue
-        if key not in terms and key not in declared and cells.patients(place) is not None:  # each may have many rows
+        is_in_policy = key in terms or key in declared
+        if not is_in_policy and cells.patients(place) is not None:  # an id that repeats would pass for a category
             column = replace(column, kind=Kind.IDENTIFIER)
         profiles[key] = _column(grid, place, column, terms.get(key), min_cell)
         if column.kind in (Kind.NUMBER, Kind.CATEGORY):
@@ -327,7 +345,7 @@ def _columns(
 
 def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool, is_id: bool) -> ColumnProfile:
     """Add the reason not to offer a column, or not to list its values, if there is one."""
-    is_long = len(column.levels) > MAX_LISTED
+    has_many_values = len(column.levels) > MAX_LISTED
     caution = None
     content = personal_content(column)
     if is_id and content is None:
@@ -337,10 +355,10 @@ def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool, 
     elif is_stand_in and has_id_form(column):
         return profile.model_copy(update={"caution": "seems to have the ids of patients", "is_numeric_id": True})
     elif is_stand_in and column.kind is Kind.NUMBER:
-        return profile.model_copy(update={"common": ()})
+        return profile.model_copy(update={"common": ()})  # it is offered, but its values are not listed
     elif is_stand_in:
         caution = "may stand for patients, since each of its values comes with the same values in other columns"
-    elif is_long:
+    elif has_many_values:
         caution = f"has more than {MAX_LISTED} values, which may identify patients"
     return profile.model_copy(
         update={
@@ -353,7 +371,7 @@ def _with_caution(profile: ColumnProfile, column: Column, *, is_stand_in: bool, 
 
 def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, min_cell: int) -> ColumnProfile:
     """Profile one column, given what the policy states about it."""
-    problem = terms and contradiction(column, terms, grid.patients)
+    problem = contradiction(column, terms, grid.patients) if terms else None
     profile = ColumnProfile(
         name=column.name,
         kind=column.kind,
@@ -363,34 +381,41 @@ def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, m
     )
     if column.kind not in (Kind.NUMBER, Kind.CATEGORY):
         return profile
-    values = column.values[~gaps(column)]
+    is_filled = ~gaps(column)
+    values = column.values[is_filled]
     is_number = column.kind is Kind.NUMBER
-    has_levels = not is_number or (not (values % 1).any() and len(np.unique(values)) <= MAX_CODES)
-    listed = (terms and terms.categories) or ()
+    has_levels = not is_number or _are_codes(values)
+    listed = (terms.categories or ()) if terms else ()
     counts = value_counts(column, grid.patients) if has_levels or listed else {}
-    patients = patients_of(grid.patients, ~gaps(column))
+    patients = patients_of(grid.patients, is_filled)
+    rare_keys = {key for key, count in counts.items() if count < min_cell}
+    row_counts = value_counts(column, patients=None) if listed else {}
     figures = {
         "unit": _unit(grid, place, column) if is_number else None,
         "common": tuple(_spelt(column, key) for key, count in counts.items() if count >= min_cell),
-        "has_rare": any(count < min_cell for count in counts.values()),
-        "rarely_used": tuple(
-            name for name in listed if counts.get(key_among(value_key(name), counts), min_cell) < min_cell
-        ),
+        "has_rare": bool(rare_keys),
+        "rarely_used": tuple(name for name in listed if key_among(value_key(name), counts) in rare_keys),
         "has_small_group": patient_total(len(values), patients) < min_cell or singles_out(values, min_cell, patients),
-        "personal_values": _personal_values(listed, value_counts(column, None), counts, min_cell) if listed else (),
+        "personal_values": _personal_values(listed, row_counts, counts, min_cell),
         "likely_missing_codes": _likely_missing_codes(values) if is_number and not column.is_worded else (),
     }
     return profile.model_copy(update=figures)
 
 
+def _are_codes(values: Array) -> bool:
+    are_whole = not (values % 1).any()
+    return are_whole and len(np.unique(values)) <= MAX_CODES
+
+
 def _spelt(column: Column, key: str) -> int | str:
     """Return a value as a policy should list it, so that reading the policy gives the same key again."""
-    if column.kind is Kind.NUMBER and column.is_worded:
+    if column.kind is Kind.NUMBER and column.is_worded:  # the file has yes and no for 1 and 0
         return _ANSWERS[key]
     word = column.spellings[column.levels.index(key)] if column.levels else key
     if value_key(word) != key:  # a y means yes only beside an n, which may be too rare to be named
         return _ANSWERS.get(key, key) if word.isalpha() else key
-    return int(key) if word == key and re.fullmatch("-?[0-9]{1,15}", key) else word
+    is_plain_integer = word == key and re.fullmatch("-?[0-9]{1,15}", key)
+    return int(key) if is_plain_integer else word
 
 
 def _unit(grid: Grid, place: int, column: Column) -> str | None:
@@ -415,9 +440,10 @@ def _likely_missing_codes(values: Array) -> tuple[object, ...]:
     """Return codes such as 999; and 0, if it is the only number or far below the measurements."""
     codes = missing_codes(values)
     others = values[~np.isin(values, [0, *codes])]
-    is_apart = len(np.unique(others)) > MAX_CODES and others.min() > others.std()
-    is_only = not len(others) and len(values) >= ENOUGH_ROWS
-    if (values == 0).any() and (is_apart or is_only):
+    # Zero is far below if the smallest measurement is more than a standard deviation above it.
+    is_zero_far_below = len(np.unique(others)) > MAX_CODES and others.min() > others.std()
+    is_zero_alone = not len(others) and len(values) >= ENOUGH_ROWS
+    if (values == 0).any() and (is_zero_far_below or is_zero_alone):
         return tuple(map(integral, [0, *codes]))
     return tuple(map(integral, codes))
 

@@ -2,6 +2,9 @@
 
 Rounding alone would show the one row that crosses a boundary: 224 rows give 200, and 226 give 250. So the site
 remembers the exact number behind the published one, and keeps it until the rows differ from it by half a step.
+
+A *step* is the multiple to which a number is rounded. A *profile* is the summary of a data set's file, and ``minCell``
+the smallest group of patients that the site's policy lets a job see.
 """
 
 import logging
@@ -30,7 +33,10 @@ class _Counts(Answer):
 def published_rows(
     policy: SitePolicy, profiles: Mapping[str, FileProfile], state_dir: Path | None, *, remembers: bool = False
 ) -> dict[str, int]:
-    """Return the rounded numbers of those data sets that tell one. Only with ``remembers`` is anything stored."""
+    """Return the rounded number of rows by data set. Only with ``remembers`` is anything stored.
+
+    Small data sets get none, nor do those that demand differential privacy for records.
+    """
     file = AgentFolder(state_dir).path / "rows.json" if state_dir else None
     try:
         counts = _steady_counts(profiles, file, min_cell(policy), remembers=remembers)
@@ -42,7 +48,7 @@ def published_rows(
     for name, rows in counts.items():
         if name not in profiles or name in policy.require.record_privacy:
             continue
-        patients = profiles[name].patients or rows
+        patients = profiles[name].patients or rows  # it is set only if some have several rows
         step = _step(rows, min_cell(policy))
         if patients >= min_rows and rows >= max(step, min_rows):
             published[name] = round(rows / step) * step
@@ -50,7 +56,7 @@ def published_rows(
 
 
 def _steady_counts(
-    profiles: Mapping[str, FileProfile], file: Path | None, cell: int, *, remembers: bool
+    profiles: Mapping[str, FileProfile], file: Path | None, smallest_group: int, *, remembers: bool
 ) -> dict[str, int]:
     """Return the remembered numbers of rows, replacing those that are off by half a step; raise `SettingsError`."""
     stored = read_record(file, _Counts) if file else None
@@ -60,13 +66,14 @@ def _steady_counts(
         if profile.rows is None:
             continue
         old = remembered.get(name)
-        if old is None or 2 * abs(profile.rows - old) >= _step(old, cell):
+        if old is None or 2 * abs(profile.rows - old) >= _step(old, smallest_group):
             counts[name] = profile.rows
     if file and remembers and counts != remembered:
         write_record(file, _Counts(rows=counts))
     return counts
 
 
-def _step(rows: int, cell: int) -> int:
+def _step(rows: int, smallest_group: int) -> int:
     """Return the multiple to round to: at least ten times ``minCell``, and leaving at most two significant digits."""
-    return max(STEP, 10 * cell, int(10 ** (len(str(rows)) - 2)))
+    digits = len(str(rows))
+    return max(STEP, 10 * smallest_group, int(10 ** (digits - 2)))

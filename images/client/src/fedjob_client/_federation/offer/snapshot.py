@@ -15,7 +15,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import SiteOffer
 
 RECOUNT_SECONDS: Final = 24 * 3600.0
-"""Changes in an object store, or deep in a large folder, are noticed only by reading the data."""
+"""The lifetime of a snapshot. Changes in an object store, or deep in a large folder, show only when it is read."""
 RETRY_SECONDS: Final = 600.0
 """Time after which unavailable data are read again, although their files seem unchanged."""
 
@@ -27,6 +27,7 @@ class OfferSnapshot:
     offer: SiteOffer
     policy: SitePolicy
     versions: dict[str, str]
+    """By data set: a text that changes when its files do."""
     expires_at: float
     """In monotonic seconds."""
 

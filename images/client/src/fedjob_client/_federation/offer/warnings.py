@@ -2,6 +2,9 @@
 
 The commands that draft, show or change a policy print these lines, and they stay at the site. Each warning compares an
 entry of the policy with the *profile*, or summary, of its file, and ends with the setting that helps.
+
+An entry's ``offer`` lists the columns that jobs may see, and its ``model_extra`` has the parameters for reading its
+file. *Examples* are images or texts. A profile's ``patients`` is set only if some patient has several rows.
 """
 
 import shlex
@@ -34,10 +37,14 @@ def description(column: ColumnProfile) -> dict[str, Any]:
     fields = {
         "kind": column.kind.value if column.kind and column.kind not in (Kind.EMPTY, Kind.TEXT) else None,
         "unit": column.unit,
-        "categories": [*column.common],
+        "categories": list(column.common),  # the values that enough patients have
         "allowRare": bool(column.common) and column.has_rare,
     }
     return {key: value for key, value in fields.items() if value}
+
+
+def _patient_count(profile: FileProfile) -> int:
+    return profile.patients or profile.rows or 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,15 +57,15 @@ class DataWarnings:
 
     def of(self, profile: FileProfile | None) -> Iterator[str]:
         """Yield a line for each warning, given the profile of the file if it was read."""
-        reader = declared_format(self.policy, self.name)
+        data_format = declared_format(self.policy, self.name)
         offer = offered_columns(self.policy.data[self.name])
         if not is_built_in(self.policy, self.name):
             remedy = f"name its format, as in {self._set_in_entry('mnist', 'name')}, or list your trainer in trainers"
             yield f"the policy does not say how it is read; {remedy}"
-        elif reader in (TABLE, CSV) and not offer:
+        elif data_format in (TABLE, CSV) and not offer:
             yield "without an offer, the coordinator sees no columns, and jobs may use all that are not ignored"
-        elif reader in EXAMPLES:
-            yield from self._examples(reader, profile)
+        elif data_format in EXAMPLES:
+            yield from self._examples(data_format, profile)
         if profile is None:
             return
         yield from (in_policy_terms(line, self.name) for line in (profile.problem, *profile.notes) if line)
@@ -72,13 +79,16 @@ class DataWarnings:
         in_file = {name: profile.columns[name_key(name)] for name in offer if name_key(name) in profile.columns}
         for name in offer:
             yield from self._column(name, offer[name], in_file.get(name))
-        if profile.patients is None or profile.likely_group is None:  # otherwise, jobs count other units
+        # Jobs count rows until the policy names the patient. Counts by a guessed column would not foretell refusals.
+        counts_guessed_patients = profile.patients is not None and profile.likely_group is not None
+        if not counts_guessed_patients:
             yield from self._small_groups(profile, in_file)
 
     def _roles(self, profile: FileProfile) -> Iterator[str]:
         """Tell which columns name the patient, and the split into training and test rows."""
         parameters = set_parameters(self.policy.data[self.name].model_extra)
-        if "group" in parameters and profile.likely_group is None and profile.rows is not None:
+        has_fitting_group = "group" in parameters and profile.likely_group is None
+        if has_fitting_group and profile.rows is not None:
             counts = f"{profile.patients or profile.rows:,} in {profile.rows:,} rows"
             yield f"every limit counts the patients in {parameters['group']!r} (group): {counts}"
         elif profile.columns and profile.patients is None:
@@ -92,21 +102,22 @@ class DataWarnings:
         elif split is not None:
             yield f"jobs may train on the test rows of {split!r}; to obey it: {self._set_in_entry(split, 'split')}"
 
-    def _examples(self, reader: str, profile: FileProfile | None) -> Iterator[str]:
+    def _examples(self, data_format: str, profile: FileProfile | None) -> Iterator[str]:
         parameters = set_parameters(self.policy.data[self.name].model_extra)
         if not self.policy.bases:
             yield f"no pretrained model may be loaded; list those that you agreed on: {self._set(['NAME'], 'bases')}"
         if columns := [repr(parameters[key]) for key in TEXT_COLUMNS if key in parameters]:
             yield f"jobs train on the whole texts in {' and '.join(columns)}, and see no other column of text"
-        for workload in all_policies():
-            yield from workload.data_warnings(reader, has_label="label" in parameters)
-        if reader == IMAGES and "label" not in parameters:
+        for workload in all_policies():  # each built-in kind of job, such as fine-tuning
+            yield from workload.data_warnings(data_format, has_label="label" in parameters)
+        has_class_folders = data_format == IMAGES and "label" not in parameters
+        if has_class_folders:
             yield "the names of the folders are the classes, which jobs see; make sure that they name no patient"
         if parameters.keys().isdisjoint({"group", "groupPattern", "testPath"}):
-            is_folder = reader == IMAGES and "label" not in parameters
-            remedy = (
-                self._set_in_entry("PATTERN", "groupPattern") if is_folder else self._set_in_entry("COLUMN", "group")
-            )
+            if has_class_folders:
+                remedy = self._set_in_entry("PATTERN", "groupPattern")
+            else:
+                remedy = self._set_in_entry("COLUMN", "group")
             yield f"if a patient has several examples, keep them together when some are held out: {remedy}"
         if profile and profile.rows is not None:
             yield from self._classes(profile, class_names(parameters.get("classes")))
@@ -119,14 +130,14 @@ class DataWarnings:
         if label and label.caution and not listed:
             remedy = f"if they name no patient, list them: {self._set_in_entry(['NAME'], 'classes')}"
             yield f"the label {label.caution}, which the catalogue lacks, but a job would learn; {remedy}"
-        if label and listed and {*map(value_key, label.common)} - {*map(value_key, listed)}:
+        if label and listed and not set(map(value_key, label.common)).issubset(map(value_key, listed)):
             remedy = self._set_in_entry([*label.common], "classes")
             yield f"every job is refused, since the data have a class that the policy lacks; to offer it: {remedy}"
         if label and label.has_small_group and not limits.allow_small_groups:
             yield f"every job is refused, since some class has fewer than {limits.min_cell} {unit} to train on"
             exception = self._set(True, "statistics", "allowSmallGroups")
             yield f"remove that class; or add it to classes, and accept that a job may show its examples: {exception}"
-        if (profile.patients or profile.rows or 0) < limits.min_rows:
+        if _patient_count(profile) < limits.min_rows:
             yield f"every job is refused, since there are fewer than {limits.min_rows} {unit} (statistics.minRows)"
 
     def _column(self, name: str, offer: ColumnOffer, column: ColumnProfile | None) -> Iterator[str]:
@@ -137,7 +148,9 @@ class DataWarnings:
         if column.problem:
             problem = in_policy_terms(column.problem, self.name)
             yield f"jobs that use {name!r} are refused: {problem}{self._repair(name, offer, column)}"
-        if column.likely_missing_codes and offer.factor == 1 and not offer.shift:
+        # The profile has a converted column's new numbers, while missingValues needs those of the file.
+        is_converted = offer.factor != 1 or offer.shift
+        if column.likely_missing_codes and not is_converted:
             remedy = self._set_in_entry([*offer.missing, *column.likely_missing_codes], "offer", name, "missingValues")
             codes = " or ".join(map(str, column.likely_missing_codes))
             yield f"in {name!r}, {codes} may stand for a gap; if so: {remedy}"
@@ -155,7 +168,7 @@ class DataWarnings:
         """Suggest the setting that makes the policy agree with a column of the file."""
         if column.kind is None:
             return ""
-        if column.kind in UNUSABLE:
+        if column.kind in UNUSABLE:  # it looks like identifiers, dates or free text
             key = "categorical" if offer.kind == "Category" else "numeric"
             listed = (self.policy.data[self.name].model_extra or {}).get(key, ())
             return f"; if that is a mistake: {self._set_in_entry([*listed, name], key)}"
@@ -166,11 +179,12 @@ class DataWarnings:
         if (limits := self.policy.statistics) is None:
             return
         unit = "rows" if profile.patients is None else "patients"
-        if (profile.patients or profile.rows or 0) < limits.min_rows:
+        if _patient_count(profile) < limits.min_rows:
             remedy = f"to take part, although sums may then show your rows: {self._set(1, 'statistics', 'minRows')}"
             yield f"every job is refused, since the file has fewer than {limits.min_rows} {unit}; {remedy}"
         if limits.allow_small_groups or self.name in self.policy.require.record_privacy:
             return
+        # Small groups refuse any use of a column. A rare code among numbers matters only if they become categories.
         small = [name for name, column in columns.items() if column.has_small_group]
         coded = [name for name, column in columns.items() if column.common and column.has_rare and name not in small]
         for names, use in ((small, "such a column"), (coded, "these codes as categories")):
@@ -190,4 +204,5 @@ class DataWarnings:
 
     def _set(self, value: Any, *path: str) -> str:
         """Return the command that sets a key of the policy."""
-        return self.command(shlex.quote(f"{dotted_key(*path)}={flow(value)}"))
+        one_line_yaml = flow(value)
+        return self.command(shlex.quote(f"{dotted_key(*path)}={one_line_yaml}"))

@@ -24,18 +24,22 @@ def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile
 def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Iterator[str]:
     """Yield a line for each way in which a policy fails to protect the patients of a data set."""
     entry = dotted_key("data", name)
-    if profile.patients is not None and profile.likely_group is not None:
+    has_repeated_patients = profile.patients is not None
+    if has_repeated_patients and profile.likely_group is not None:
         problem = f"patients seem to have several rows, and the limits count rows until {entry}.group names them"
         yield f"{problem}; set it to {profile.likely_group!r}"
-    if profile.patients is not None and name in policy.require.record_privacy:
+    if has_repeated_patients and name in policy.require.record_privacy:
         yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
     for column_name, offered in offered_columns(policy.data[name]).items():
         column = profile.columns.get(name_key(column_name))
-        if column and column.personal_content and not column.identifies:
+        if column is None:
+            continue
+        if column.personal_content and not column.identifies:
             declaration = "numeric" if column.kind is Kind.NUMBER else "categorical"
             remedy = f"remove it from {entry}.offer, or to keep it, list it in {entry}.{declaration}"
             yield f"{column_name!r} is offered, but seems to have {column.personal_content}; {remedy}"
-        if column is None or not (offered.categories or column.kind is Kind.CATEGORY):
+        has_categories = offered.categories or column.kind is Kind.CATEGORY
+        if not has_categories:
             continue
         if column.identifies:
             remedy = f"remove it from {entry}.offer, or if that is a mistake, list it in {entry}.categorical"
@@ -52,23 +56,29 @@ def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Ite
 
 def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:
     """Remove the identifying columns and values from the offer of one data set."""
-    if data.requires_record_privacy and profile.patients is None:  # its offer must not depend on a single row
+    has_one_row_per_patient = profile.patients is None
+    if data.requires_record_privacy and has_one_row_per_patient:
+        # Under differential privacy, removing a value could show that a single row is present or absent.
         return data
     columns = []
     for offered in data.columns or ():
         column = profile.columns.get(name_key(offered.name))
-        if column is None or column.kind is None:
-            columns.append(offered.model_copy(update={"categories": None}))
-        elif not (column.identifies and offered.categories):
-            columns.append(offered.model_copy(update={"categories": _common(offered.categories, column)}))
+        if column is None or column.kind is None:  # it is absent or unreadable, so its values cannot be checked
+            categories = None
+        elif column.identifies and offered.categories:
+            continue
+        else:
+            categories = _publishable(offered.categories, column)
+        columns.append(offered.model_copy(update={"categories": categories}))
     classes = None if profile.problem else data.classes
     if profile.label is not None:
-        classes = _common(classes, profile.label)
+        classes = _publishable(classes, profile.label)
     return data.model_copy(update={"columns": tuple(columns) or None, "classes": classes})
 
 
-def _common(listed: tuple[str, ...] | None, column: ColumnProfile) -> tuple[str, ...] | None:
+def _publishable(listed: tuple[str, ...] | None, column: ColumnProfile) -> tuple[str, ...] | None:
     """Return those of the listed values that may be published; ``None`` if there are none."""
-    if column.has_unchecked_list:
+    if column.has_unchecked_list:  # many values, and no column of the patient by which to count them
         return None
-    return tuple(value for value in listed or () if value not in column.personal_values) or None
+    common = tuple(value for value in listed or () if value not in column.personal_values)
+    return common or None
