@@ -167,7 +167,7 @@ def test_a_training_fills_no_new_tensor_and_has_the_same_result(base, monkeypatc
     params, _ = trained(trainer, epochs=1)
     trainer.evaluate(params, EVALUATION)
     assert (seen, settings.fill_uninitialized_memory) == ({False}, True)
-    monkeypatch.setattr("fedjob_workloads._finetuning.trainers.pretrained.unfilled", nullcontext)
+    monkeypatch.setattr("fedjob_workloads._finetuning.trainers.pretrained.without_nan_filling", nullcontext)
     np.testing.assert_equal(trained(trainer, epochs=1)[0], params)
     assert True in seen
 

@@ -2,7 +2,12 @@
 
 The operator opens a round with a `RoundSpec`, and watches its `RoundView`. A committed round has a `RoundRecord` in the
 round log. An *attempt* is one try at a round, and the *term* rises when another operator or leading aggregator takes
-over.
+over. A *boot id* identifies one run of a program.
+
+To *fold* an update is to add it to the round's exact integer sums. A *member* is a client that another organisation
+runs, and a *host* is one process with many clients. The *survey* compares the sites' tables before round 1. Under
+secure aggregation, the clients are *parties*: the *roster* lists those of an attempt, and the *seal* fixes those that
+count.
 """
 
 from datetime import datetime
@@ -175,7 +180,7 @@ class Weighting(StrEnum):
 def update_weight(weighting: Weighting, max_weight: int | None, examples: int) -> int:
     """Return the weight of an update in the sums."""
     if weighting is Weighting.UNIFORM:
-        return min(examples, 1)
+        return min(examples, 1)  # an update from no examples has no weight
     return examples if max_weight is None else min(examples, max_weight)
 
 
@@ -630,8 +635,8 @@ class Leadership(Message):
     def _consistent(self) -> "Leadership":
         if len(set(self.replicas)) != len(self.replicas):
             raise ValueError("replicas: a name is listed twice")
-        absences = {self.leader is None, self.leader_boot_id is None, self.leader_url is None}
-        if len(absences) > 1:
+        are_set = [field is not None for field in (self.leader, self.leader_boot_id, self.leader_url)]
+        if any(are_set) and not all(are_set):
             raise ValueError("leader, leaderBootId and leaderUrl must be set together")
         if self.leader is not None and self.leader not in self.replicas:
             raise ValueError("leader is not one of the replicas")
@@ -670,6 +675,8 @@ ROUND_LOG_NAME: Final = "rounds.jsonl"
 """One `fedjob_protocol.aggregator_api.RoundRecord` as JSON per line."""
 FAILURE_LOG_NAME: Final = "failures.jsonl"
 """One `fedjob_protocol.aggregator_api.LoggedFailure` as JSON per line."""
+
+# Keys in the metadata of a checkpoint.
 ROUND_KEY: Final = "fedjob.round"
 """Round of the checkpoint, in decimal."""
 PARENT_KEY: Final = "fedjob.parent"

@@ -1,6 +1,9 @@
 """Settings of a client that stay the same for the life of its process.
 
 The operator (or ``fedjob run``) passes a `ClientConfig` to each client in the environment variable ``FEDJOB_CONFIG``.
+
+A *member* is a client that another organisation, a *site*, runs under its own policy. A *host* is one process with many
+clients. A *ledger* is a client's file of the privacy budget that it has spent.
 """
 
 from enum import StrEnum
@@ -49,7 +52,7 @@ TERMINATION_LOG_VARIABLE = "FEDJOB_TERMINATION_LOG"
 POD_IPS_VARIABLE: Final = "FEDJOB_POD_IPS"
 """Environment variable with the addresses of this pod. If one is IPv6, listening on 0.0.0.0 includes IPv6.
 
-The host itself cannot say so: released programs would fail on ``::`` on a node without IPv6.
+The operator cannot simply pass ``::`` as the address, since older programs would fail on a node without IPv6.
 """
 MAX_TERMINATION_MESSAGE = 2048
 ONE_THREAD: Final = dict.fromkeys(
@@ -59,6 +62,7 @@ ONE_THREAD: Final = dict.fromkeys(
 without other threads can be forked."""
 
 _PLAIN_UPDATES: Final = StrategySettings()
+"""FedAvg, which stands for every strategy that needs only updates from the clients."""
 
 
 class Role(StrEnum):
@@ -216,7 +220,7 @@ class ClientConfig(Message):
 
     @property
     def keeps_comparison(self) -> bool:
-        """True if the client trains alone, and its job must learn nothing of that."""
+        """True if the comparison with a model trained alone stays at the client, as it must in a job with privacy."""
         return self.baseline is not None and self.privacy is not None
 
     @property
@@ -234,9 +238,10 @@ class ClientConfig(Message):
 
     @staticmethod
     def naming(settings: StrategySettings) -> dict[str, Any]:
-        """Return the fields that name an algorithm, in the form that the oldest client with it knows."""
+        """Return the fields ``newton`` and ``algorithm``, so that the oldest client with the algorithm accepts them."""
         parameters = parameters_for_sites(settings.name, settings.parameters)
-        if parameters is not settings.parameters:
+        are_adapted = parameters is not settings.parameters
+        if are_adapted:
             settings = settings.model_copy(update={"parameters": parameters})
         if settings.name == NEWTON:
             return {"newton": True, "algorithm": None}
@@ -246,10 +251,10 @@ class ClientConfig(Message):
     def of_client(self, index: int) -> "ClientConfig":
         """Return the configuration that one of a host's clients would have in a process of its own."""
         data = self.data
-        part = self.data.partition
-        if part is not None:
-            part = part.model_copy(update={"index": part.index + index - self.index})
-            data = data.model_copy(update={"partition": part})
+        if data.partition is not None:
+            position_in_host = index - self.index
+            partition = data.partition.model_copy(update={"index": data.partition.index + position_in_host})
+            data = data.model_copy(update={"partition": partition})
         return self.model_copy(update={"index": index, "name": f"{self.group}-{index}", "data": data, "hosts": None})
 
 

@@ -2,6 +2,9 @@
 
 `make generate` collects the declarations into `_registry.builtin`. From there every program knows the names and
 parameters, the operator too, which has neither NumPy nor the client's code.
+
+A model also declares its `ModelTraits`. There, an outcome of *values* is a number to predict, and a *family* is a kind
+of regression, such as logistic or Poisson.
 """
 
 from collections.abc import Callable
@@ -41,9 +44,9 @@ def built_in(
 ) -> Callable[[Made], Made]:
     """Declare the decorated class or function; run `make generate` afterwards."""
 
-    def declare(made: Made) -> Made:
-        setattr(made, DECLARATION, Declaration(name, parameters, needs_path))
-        return made
+    def declare(implementation: Made) -> Made:
+        setattr(implementation, DECLARATION, Declaration(name, parameters, needs_path))
+        return implementation
 
     return declare
 
@@ -87,7 +90,7 @@ class ModelTraits(Message):
     is_forest: bool = False
     """A released name for `takes_raw_inputs` with `has_open_label`. Programs decide by those two."""
 
-    # `make generate` reads the others from the code that implements them.
+    # Models do not declare the following traits: `make generate` derives them from the model's code.
     is_regression: bool = False
     """It is a family, whose derivatives Newton can ask for."""
     takes_images: bool = False
@@ -143,6 +146,7 @@ class MeanParameters(Message):
 class ComparingParameters(Message):
     """Parameters of strategies that compare the updates pair by pair."""
 
+    # 498 is the largest value whose `least_updates` is within MAX_COMPARED.
     byzantine: Annotated[int, Whole(0, 498)]
     """Number of clients per round that may send arbitrary updates (Krum, MultiKrum)."""
 

@@ -24,6 +24,7 @@ from pydantic_core import CoreSchema, core_schema
 from fedjob_protocol._lazy_model import LazyModel
 
 LINES: Final = "\n\t"
+"""The control characters that a text of several lines keeps."""
 
 
 def printable(text: str, keep: str = "") -> str:
@@ -35,7 +36,7 @@ def printable(text: str, keep: str = "") -> str:
 
 def printable_lines(text: str) -> str:
     """Replace characters that cannot be printed by spaces, except for line breaks and tabs."""
-    return printable(text, LINES)
+    return printable(text, keep=LINES)
 
 
 Line: TypeAlias = Annotated[str, AfterValidator(printable)]
@@ -61,7 +62,7 @@ class Answer(Message):
 
 
 def is_absent(value: object) -> bool:
-    """Return whether to leave a newer field out of a message, so that programs of a release still accept it."""
+    """Return whether a field is unset. ``exclude_if`` then omits it, so that older programs accept the message."""
     return value is None or value is False
 
 

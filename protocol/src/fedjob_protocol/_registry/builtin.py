@@ -108,7 +108,7 @@ class ScaffoldParameters(Message):
 class TrimmedMeanParameters(Message):
     """``strategy.parameters`` of TrimmedMean."""
 
-    # One half is included: an API server considers an integer, such as 0, more than a fraction that is excluded.
+    # Not lt=0.5: with an exclusive maximum that is a fraction, Kubernetes' API server refuses the integer 0.
     trim_fraction: Annotated[Number, Field(ge=0, le=0.5)] = 0.2
     """Share of the values to leave out at each end; one half leaves the median (TrimmedMean)."""
     flower_arithmetic: FlowerArithmetic = False

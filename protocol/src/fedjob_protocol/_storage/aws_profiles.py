@@ -1,4 +1,7 @@
-"""Read a profile of the AWS command line with botocore. obstore itself knows only variables and workload identities."""
+"""Read a profile of the AWS command line with botocore, for a connection to S3.
+
+obstore, the library that makes the requests, knows only environment variables and workload identities.
+"""
 
 import logging
 import os
@@ -20,10 +23,12 @@ if TYPE_CHECKING:
 DEFAULT_REGION: Final = "us-east-1"
 _FILES: Final = {"AWS_CONFIG_FILE": "~/.aws/config", "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials"}
 _NOT_PROFILES: Final = ("env", "ec2-credentials-file", "boto-config", "container-role", "iam-role")
+"""botocore's other sources of credentials, which are turned off here."""
 _CACHED_FOR: Final = timedelta(minutes=5, seconds=10)
-"""obstore asks again five minutes before the end. botocore knows the true end, and renews the credentials."""
+"""obstore asks again five minutes before this expiry, so after 10 s. botocore renews at the true expiry."""
 _TRY: Final = "try: aws sts get-caller-identity --profile {name}"
-# By the names of botocore's exceptions, whose texts can have keys or the output of a credential_process.
+# Names of botocore's exceptions, the kind of failure, and our message. The first match counts.
+# The exceptions' own texts are never quoted: they can have keys or the output of a credential_process.
 _CAUSES: Final = (
     ({"ProfileNotFound"}, Failure.MISCONFIGURED, "does not exist; correct AWS_PROFILE"),
     ({"ConfigParseError"}, Failure.MISCONFIGURED, f"is in a config or credentials file that cannot be parsed; {_TRY}"),
@@ -55,34 +60,39 @@ class Profile:
 def current_profile() -> Profile:
     """Return the profile that the environment selects, or an empty one. Failures raise `ObjectError`."""
     name = os.environ.get("AWS_DEFAULT_PROFILE") or os.environ.get("AWS_PROFILE") or None
-    files = [Path(os.path.expanduser(os.environ.get(*entry))) for entry in _FILES.items()]  # noqa: PTH111 - never raises
-    versions = tuple((file, file.stat().st_mtime_ns) for file in files if os.access(file, os.R_OK))
-    has_identity = _has_keys() or "AWS_WEB_IDENTITY_TOKEN_FILE" in os.environ
-    # The default profile may describe another store than the one that the variables are for.
-    if (has_identity and not (name and versions)) or not (name or versions):
+    paths = [os.environ.get(variable, default) for variable, default in _FILES.items()]
+    files = [Path(os.path.expanduser(path)) for path in paths]  # noqa: PTH111 - never raises
+    file_versions = tuple((file, file.stat().st_mtime_ns) for file in files if os.access(file, os.R_OK))
+    has_files = bool(file_versions)
+    if not name and not has_files:
         return Profile()
+    has_identity = _has_keys_or_is_anonymous() or "AWS_WEB_IDENTITY_TOKEN_FILE" in os.environ
+    has_named_profile = name is not None and has_files
+    if has_identity and not has_named_profile:
+        return Profile()  # the default profile may describe another store than the one that the variables are for
     if find_spec("botocore") is None:
         if name and not has_identity:
             remedy = "add the extra [stores] of fedjob, or run: pip install botocore"
             raise ObjectError(Failure.MISCONFIGURED, f"the AWS profile {name} needs botocore; {remedy}")
         return Profile()
-    variables = frozenset(item for item in os.environ.items() if item[0].startswith("AWS_"))
-    with _errors(name or "default"):
-        return _read(name, (versions, variables))
+    variables = frozenset((variable, value) for variable, value in os.environ.items() if variable.startswith("AWS_"))
+    with _translating_errors(name or "default"):
+        return _read(name, _cache_key=(file_versions, variables))
 
 
-def _has_keys() -> bool:
+def _has_keys_or_is_anonymous() -> bool:
     is_anonymous = os.environ.get("AWS_SKIP_SIGNATURE", "").lower() in ("1", "true", "on", "yes", "y")
     return is_anonymous or bool(os.environ.get("AWS_ACCESS_KEY_ID"))
 
 
-@lru_cache(1)  # a host loads many clients, and should not assume the role for each
-def _read(name: str | None, _version: object) -> Profile:
+@lru_cache(1)  # one process may load many clients, and should not assume the role for each
+def _read(name: str | None, _cache_key: object) -> Profile:
     from botocore.config import Config  # noqa: PLC0415
     from botocore.configprovider import ConfiguredEndpointProvider  # noqa: PLC0415
     from botocore.session import Session  # noqa: PLC0415
 
     # botocore takes an empty AWS_PROFILE for a name, and does not read AWS_REGION.
+    # So the name is given as the default in (key in the file, environment variable, default, conversion).
     session = Session(session_vars={"profile": (None, None, name, None)})
     region = os.environ.get("AWS_REGION") or session.get_config_variable("region") or DEFAULT_REGION
     session.set_config_variable("region", region)
@@ -92,7 +102,7 @@ def _read(name: str | None, _version: object) -> Profile:
         region=region,
         endpoint=None if session.get_config_variable("ignore_configured_endpoint_urls") else endpoints.provide(),
         ca_bundle=session.get_config_variable("ca_bundle"),
-        credentials=None if _has_keys() else _provider(session, name or "default"),
+        credentials=None if _has_keys_or_is_anonymous() else _provider(session, name or "default"),
     )
 
 
@@ -101,21 +111,21 @@ def _provider(session: Any, name: str) -> "Callable[[], S3Credential] | None":
     for method in _NOT_PROFILES:
         session.get_component("credential_provider").remove(method)
     credentials = session.get_credentials()
-    return partial(_current, credentials, name) if credentials else None
+    return partial(_current_credentials, credentials, name) if credentials else None
 
 
 def _refuse_prompts(profiles: dict[str, dict[str, str]], name: str) -> None:
     """Refuse a role with a one-time code, which each process of a run would ask for."""
     profile = profiles.get(name, {})
-    for _ in profiles:
+    for _ in profiles:  # follows source_profile, in a limited number of steps since the chain may be a circle
         if "role_arn" in profile and "mfa_serial" in profile:
             remedy = f"set the variables from: aws configure export-credentials --format env --profile {name}"
             raise ObjectError(Failure.DENIED, f"the AWS profile {name} asks for an MFA code; {remedy}")
         profile = profiles.get(profile.get("source_profile", ""), {})
 
 
-def _current(credentials: Any, name: str) -> "S3Credential":
-    with _errors(name):
+def _current_credentials(credentials: Any, name: str) -> "S3Credential":
+    with _translating_errors(name):
         frozen = credentials.get_frozen_credentials()
     return {
         "access_key_id": frozen.access_key,
@@ -126,10 +136,11 @@ def _current(credentials: Any, name: str) -> "S3Credential":
 
 
 @contextmanager
-def _errors(name: str) -> Iterator[None]:
+def _translating_errors(name: str) -> Iterator[None]:
+    """Turn the exceptions of botocore about a profile into an `ObjectError` that quotes no secret."""
     # botocore also logs the text of a failed renewal.
     log = logging.getLogger("botocore.credentials")
-    muted = logging.Filter(__name__)
+    muted = logging.Filter(__name__)  # passes only this module's records, and so none of botocore's
     log.addFilter(muted)
     try:
         yield

@@ -1,5 +1,8 @@
 """The format of an aggregator's folder, and the checks that come before any write. Nothing here changes a file.
 
+The folder has the checkpoints, the *round log* with one line of JSON for each round, and the *manifest*, which says
+which checkpoints are committed. A *term* is a number that rises when another operator or leading aggregator takes over.
+
 Every format keeps its number in the field ``format`` of ``manifest.json``, so that older programs can name it.
 """
 
@@ -92,8 +95,10 @@ def check_format(path: Path) -> None:
 def _is_unreleased(file: bytes, document: dict[str, Any]) -> bool:
     """Return whether a manifest is intact, but laid out as before the first release, which also claimed format 1."""
     if (content := _checked(file)) is None:
+        # An early layout had the checksum of the other fields in sorted order.
         rest = {name: value for name, value in document.items() if name != "checksum"}
-        return bool(document.get("checksum") == sha256_of(json.dumps(rest, sort_keys=True).encode()))
+        early_checksum = sha256_of(json.dumps(rest, sort_keys=True).encode())
+        return bool(document.get("checksum") == early_checksum)
     try:
         FolderManifest.model_validate_json(content)
     except ValidationError:
@@ -102,13 +107,15 @@ def _is_unreleased(file: bytes, document: dict[str, Any]) -> bool:
 
 
 def with_checksum(content: bytes) -> bytes:
-    """Return the file of a manifest, which is a JSON object that begins with the checksum of the others."""
-    return b'{"checksum":"%b",%b\n' % (sha256_of(content).encode(), content[1:])
+    """Return the file for a JSON object: ``{"term":1}`` becomes the line ``{"checksum":"sha256:...","term":1}``."""
+    after_brace = content[1:]
+    return b'{"checksum":"%b",%b\n' % (sha256_of(content).encode(), after_brace)
 
 
 def _checked(file: bytes) -> bytes | None:
-    """Return a manifest without its checksum; ``None`` if that differs."""
-    content = b"{" + file[len(with_checksum(b"{")) - 1 : -1]
+    """Undo `with_checksum`; return ``None`` if the checksum does not match the content."""
+    prefix_length = len(with_checksum(b"{").removesuffix(b"\n"))  # all checksums have the same length
+    content = b"{" + file[prefix_length:-1]
     return content if file == with_checksum(content) else None
 
 
@@ -120,8 +127,9 @@ def parse_manifest(path: Path) -> FolderManifest:
         OSError: It cannot be read.
     """
     check_format(path)
-    with suppress(ValidationError):
-        return FolderManifest.model_validate_json(_checked(path.read_bytes()) or b"")
+    if (content := _checked(path.read_bytes())) is not None:
+        with suppress(ValidationError):
+            return FolderManifest.model_validate_json(content)
     raise FolderError(Reason.CHECKPOINT_LOST, f"{path} was changed or is damaged: its checksum differs; restore it")
 
 
@@ -153,14 +161,19 @@ def inspect_folder(folder: Path, job_uid: str | None, *, is_replica: bool = Fals
 
 def _check_log(path: Path, manifest: FolderManifest, *, is_replica: bool) -> None:
     """Check that the round log ends at the committed round, or after a crash at the one before."""
-    last = -1 if manifest.committed is None else manifest.committed.round
-    ends = line_ends(path)[: last + 1 if is_replica else None]
-    logged = len(ends) - 1
-    if logged != last and (logged != last - 1 or manifest.pending is None):
-        raise FolderError(Reason.CHECKPOINT_LOST, f"{path} ends at round {logged}, not at {last}; restore the file")
+    committed = -1 if manifest.committed is None else manifest.committed.round
+    ends = line_ends(path)
+    if is_replica:
+        ends = ends[: committed + 1]
+    logged = len(ends) - 1  # the first line is that of round 0
+    is_record_pending = logged == committed - 1 and manifest.pending is not None
+    if logged != committed and not is_record_pending:
+        message = f"{path} ends at round {logged}, not at {committed}; restore the file"
+        raise FolderError(Reason.CHECKPOINT_LOST, message)
     if ends:
+        last_line_start = ends[-2] if len(ends) > 1 else 0
         with path.open("rb") as file:
-            file.seek(ends[-2] if logged else 0)
+            file.seek(last_line_start)
             try:
                 RoundRecord.model_validate_json(file.readline())
             except ValidationError as error:
@@ -197,8 +210,10 @@ def checkpoint_problem(folder: Path, info: CheckpointInfo) -> str | None:
     if problem := _file_problem(path, info.digest, "checkpoint"):
         return problem
     with path.open("rb") as file:
-        state = file_header(file, info.bytes).metadata.get(STATE_KEY)
-    return None if state is None else _file_problem(folder / state_name(info.round), state, "strategy's state")
+        state_digest = file_header(file, info.bytes).metadata.get(STATE_KEY)
+    if state_digest is None:
+        return None
+    return _file_problem(folder / state_name(info.round), state_digest, "strategy's state")
 
 
 def file_header(file: IO[bytes], total_bytes: int) -> Header:

@@ -1,4 +1,4 @@
-"""The address, trust and credentials with which obstore reaches a bucket."""
+"""The endpoint, certificates and credentials with which the library obstore reaches a bucket of S3, Google or Azure."""
 
 import os
 import re
@@ -40,10 +40,13 @@ class BucketConnection:
     @classmethod
     def read(cls, scheme: str, bucket: str) -> Self:
         """Return the settings of the environment and the AWS profile. Failures raise `ObjectError`."""
-        profile = current_profile() if scheme == "s3" else Profile()
-        if profile.credentials:
-            profile.credentials()  # obstore would hide the cause of a failure
-        bundle = (_variable("AWS_CA_BUNDLE") or profile.ca_bundle) if scheme == "s3" else None
+        profile = Profile()
+        bundle = None
+        if scheme == "s3":
+            profile = current_profile()
+            if profile.credentials:
+                profile.credentials()  # fail here, since obstore would hide the cause
+            bundle = _variable("AWS_CA_BUNDLE") or profile.ca_bundle
         if bundle and not os.access(Path(bundle).expanduser(), os.R_OK):
             raise ObjectError(Failure.MISCONFIGURED, f"cannot read {bundle}; correct AWS_CA_BUNDLE or ca_bundle")
         return cls(
@@ -56,7 +59,7 @@ class BucketConnection:
         )
 
     def open(self, answer_seconds: float, retries: "RetryConfig") -> "ObjectStore":
-        """Return a store that waits so long for an answer, from the start of its request, and for each further byte."""
+        """Return a store that waits ``answer_seconds`` for the start of an answer, and for each further byte."""
         try:
             from obstore.store import from_url  # noqa: PLC0415
         except ImportError:
@@ -70,8 +73,10 @@ class BucketConnection:
         }
         if self.ca_bundle:
             options["root_certificate"] = self.ca_bundle.read_bytes()
-        of_s3 = {"region": self.region, "endpoint": self.endpoint, "credential_provider": self.credentials}
-        s3_options: dict[str, Any] = {name: value for name, value in of_s3.items() if value and self.scheme == "s3"}
+        s3_options: dict[str, Any] = {}
+        if self.scheme == "s3":
+            settings = {"region": self.region, "endpoint": self.endpoint, "credential_provider": self.credentials}
+            s3_options = {name: value for name, value in settings.items() if value}
         store: ObjectStore = from_url(
             f"{self.scheme}://{self.bucket}", client_options=options, retry_config=retries, **s3_options
         )
@@ -95,4 +100,8 @@ class BucketConnection:
 
 
 def _variable(*names: str) -> str | None:
-    return next(filter(None, map(os.environ.get, names)), None)
+    """Return the value of the first of these environment variables that is not empty."""
+    for name in names:
+        if value := os.environ.get(name):
+            return value
+    return None

@@ -35,10 +35,11 @@ _ADDRESS: Final = {
     "az": "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ENDPOINT",
 }
 _NO_OBJECT: Final = "there is no such object or bucket; correct the URL"
-_NO_PATH: Final = re.compile(
+_INVALID_KEY: Final = re.compile(
     r'Path "(.*?)"(?: contained empty path segment|: Encountered illegal character)', re.DOTALL
 )
-# obstore has one type for most failures, even for a listing that is denied. The first match counts.
+# A pattern in the error's text, the kind of failure, and our message. The first match counts.
+# The text decides, because the library obstore has one type for most failures, even for a listing that is denied.
 _CAUSES: Final = (
     (
         r"status code: (5\d\d|408|429)",
@@ -46,6 +47,7 @@ _CAUSES: Final = (
         "the store is unreachable: it is failing or busy; try again",
     ),
     (
+        # obstore asks a cloud's metadata service only if it has found no other credentials.
         r"/latest/(api/token|meta-data/)|/computeMetadata/|/metadata/identity/",
         Failure.DENIED,
         "access is denied: there are neither credentials nor a workload identity; set {credentials}",
@@ -89,7 +91,7 @@ def translated(url: str, error: BaseException) -> ObjectError:
     """Return an error of obstore in our words."""
     text = f"{type(error).__name__}: {error}"
     scheme = url.partition(":")[0]
-    if key := _NO_PATH.search(text):
+    if key := _INVALID_KEY.search(text):
         problem = f"the key {key[1]!r} cannot be a file's path: it has //, a part . or .., or a control character"
         return ObjectError(Failure.MISCONFIGURED, f"{url}: {problem}; rename or delete that object")
     failure, words = next((failure, words) for pattern, failure, words in _CAUSES if re.search(pattern, text))

@@ -1,5 +1,8 @@
 """Read and write objects at URLs such as ``s3://bucket/key``: the data of clients, and the files of commands.
 
+A store has no real folders, only keys with slashes. Some tools write an object, usually an empty one, to stand for a
+folder. Such a *marker* is no file, so listings leave it out.
+
 The library obstore does not survive a fork, so it is imported at the first use.
 """
 
@@ -50,14 +53,15 @@ class Remote:
             raise ObjectError(Failure.MISCONFIGURED, problem)
         parts = url_parts(url)
         assert parts is not None
+        scheme, bucket, key = parts
         self.url = url
-        self.scheme = parts[0]
-        self.bucket = parts[1]
-        self.key = parts[2].removesuffix("/")
+        self.scheme = scheme
+        self.bucket = bucket
+        self.key = key.removesuffix("/")
         self.is_folder = url.endswith("/") or not self.key
         self._silence_seconds = silence_seconds
         self._least_bytes_per_second = least_bytes_per_second
-        with self._errors():
+        with self._translating_errors():
             self._connection = BucketConnection.read(self.scheme, self.bucket)
             self._store = self._connection.open(silence_seconds, RETRIES)
 
@@ -68,14 +72,14 @@ class Remote:
     def files(self) -> list["ObjectMeta"]:
         """Return the object, or all objects in the folder without the markers of folders; at least one."""
         single_file = None
-        absent = missing(self.url)
+        error_if_absent = missing(self.url)
         try:
             single_file = self.head()
         except ObjectError as error:
             if error.failure is not Failure.DENIED:
                 raise
-            absent = error  # a permission for the folder does not cover the key of its bare name
-        if single_file and single_file["size"]:
+            error_if_absent = error  # the listing may still work: a permission for data/* does not cover the key data
+        if single_file and single_file["size"]:  # an empty object may be the marker of a folder
             return [single_file]
         try:
             listed = self._listing(self.key)
@@ -84,11 +88,13 @@ class Remote:
             if self.is_folder or error.failure not in (Failure.DENIED, Failure.MISSING):
                 raise
             listed = []
-        if files := self._without_markers(listed) or ([single_file] if single_file else []):
+        if files := self._without_markers(listed):
             return files
-        raise (
-            ObjectError(Failure.MISSING, f"{self.url}: the folder has no files; correct the URL") if listed else absent
-        )
+        if single_file:
+            return [single_file]
+        if listed:
+            raise ObjectError(Failure.MISSING, f"{self.url}: the folder has no files; correct the URL")
+        raise error_if_absent
 
     def chunks(self, key: str | None = None) -> Iterator[bytes]:
         """Yield the content of the object, or of one of `files`."""
@@ -96,7 +102,8 @@ class Remote:
         size = 0
         for piece in self._pieces(key or self.key):
             pieces.append(piece)
-            if (size := size + len(piece)) >= CHUNK_BYTES:
+            size += len(piece)
+            if size >= CHUNK_BYTES:
                 yield b"".join(pieces)
                 pieces = []
                 size = 0
@@ -112,15 +119,18 @@ class Remote:
         return self._request(lambda: self._put(file, may_replace=False))
 
     def _file_at(self, key: str) -> "ObjectMeta | None":
+        """Return the metadata of an object, or ``None`` if it is missing or a marker."""
         try:
             response = self._request(lambda: self._store.get(key, options={"head": True}), key)
         except ObjectError as error:
             if error.failure is not Failure.MISSING:
                 raise
             return None
-        kind = response.attributes.get("Content-Type", "")
-        is_marked = kind.startswith(_FOLDER_TYPES) or response.attributes.get("hdi_isfolder") == "true"
-        return None if is_marked and not response.meta["size"] else response.meta
+        has_folder_type = response.attributes.get("Content-Type", "").startswith(_FOLDER_TYPES)
+        is_azure_folder = response.attributes.get("hdi_isfolder") == "true"
+        if has_folder_type or is_azure_folder:
+            return response.meta if response.meta["size"] else None
+        return response.meta
 
     def _listing(self, key: str) -> list["ObjectMeta"]:
         return self._request(lambda: list(self._store.list(key or None).collect()))
@@ -128,19 +138,22 @@ class Remote:
     def _without_markers(self, listed: list["ObjectMeta"]) -> list["ObjectMeta"]:
         """Return the files of a listing, in which obstore has dropped the final slash of each folder's marker."""
         folders = {str(parent) for item in listed for parent in PurePosixPath(item["path"]).parents}
-        filled = Counter(item["path"] for item in listed if item["size"])
-        items = {
-            key: item
-            for item in listed
-            if (key := item["path"]) != self.key
-            and (item["size"] or not (key in folders or key in filled or key.endswith("_$folder$")))
-        }
+        nonempty_objects = Counter(item["path"] for item in listed if item["size"])
+        items: dict[str, ObjectMeta] = {}
+        for item in listed:
+            key = item["path"]
+            has_name_of_marker = key in folders or key in nonempty_objects or key.endswith("_$folder$")
+            is_obvious_marker = has_name_of_marker and not item["size"]
+            if key != self.key and not is_obvious_marker:
+                items[key] = item
+        # Only a request tells an empty file from the marker of an empty folder, or a file from a marker with content.
         unclear = [key for key, item in items.items() if not item["size"] or key in folders]
         with ThreadPoolExecutor(_PARALLEL_HEADS) as pool:
             for key, is_marker in zip(unclear, pool.map(self._is_marker, unclear), strict=True):
                 if is_marker:
                     del items[key]
-        if clash := next((key for key in items if key in folders or filled[key] > 1), None):
+        clashes = (key for key in items if key in folders or nonempty_objects[key] > 1)
+        if clash := next(clashes, None):
             problem = f"{clash!r} is the name of an object, and of a folder or another object; rename one"
             raise ObjectError(Failure.MISCONFIGURED, f"{self.url}: {problem}")
         return list(items.values())
@@ -155,26 +168,32 @@ class Remote:
             raise
 
     def _pieces(self, key: str) -> Iterator[bytes]:
-        """Resume as long as each attempt brings bytes. obstore does so only within ``retry_timeout`` of the start."""
+        """Yield an object's bytes as they arrive, and resume a broken download as long as each attempt brings some.
+
+        obstore resumes too, but only within ``retry_timeout`` of the start.
+        """
         answer = self._request(lambda: self._store.get(key), key)
         version = answer.meta
         received = 0
         while True:
             start = received
             try:
-                with self._errors(key):
+                with self._translating_errors(key):
                     for piece in answer.stream(1):  # a failure would discard the start of a larger piece
                         received += len(piece)
                         yield piece
             except ObjectError as error:
-                if error.failure is not Failure.UNREACHABLE or received == start or not version["e_tag"]:
+                has_progressed = received > start
+                # Without an ETag, the rest could come from another version of the object.
+                can_resume = error.failure is Failure.UNREACHABLE and has_progressed and bool(version["e_tag"])
+                if not can_resume:
                     raise
                 if received < version["size"]:
-                    answer = self._rest(version, received)
+                    answer = self._request_rest(version, received)
                     continue
             return
 
-    def _rest(self, version: "ObjectMeta", offset: int) -> "GetResult":
+    def _request_rest(self, version: "ObjectMeta", offset: int) -> "GetResult":
         key = version["path"]
         answer = self._request(lambda: self._store.get(key, options={"range": {"offset": offset}}), key)
         if (answer.meta["e_tag"], answer.meta["size"]) != (version["e_tag"], version["size"]):
@@ -207,17 +226,21 @@ class Remote:
 
     def _request(self, send: Callable[[], _Result], key: str | None = None) -> _Result:
         """Send a request, and again if S3 has the bucket in another region."""
-        used = self._connection
-        with self._errors(key):
+        connection = self._connection
+        with self._translating_errors(key):
             try:
                 return send()
             except Exception as error:
                 # S3 may close the connection over an upload, before the client has read the redirect.
-                is_doubtful = re.search(r"Received redirect|status code: (30\d|400)|(?s:PUT .*BodyWrite)", str(error))
-                region = used.bucket_region(self._silence_seconds) if self.scheme == "s3" and is_doubtful else None
-                if region is None or region == used.region:
+                may_be_elsewhere = re.search(
+                    r"Received redirect|status code: (30\d|400)|(?s:PUT .*BodyWrite)", str(error)
+                )
+                if self.scheme != "s3" or not may_be_elsewhere:
                     raise
-            moved = replace(used, region=region)
+                region = connection.bucket_region(self._silence_seconds)
+                if region is None or region == connection.region:
+                    raise
+            moved = replace(connection, region=region)
             self._store = moved.open(self._silence_seconds, RETRIES)
             self._connection = moved
             return send()
@@ -226,7 +249,8 @@ class Remote:
         return f"{self.scheme}://{self.bucket}/{key}" if key else self.url
 
     @contextmanager
-    def _errors(self, key: str | None = None) -> Iterator[None]:
+    def _translating_errors(self, key: str | None = None) -> Iterator[None]:
+        """Turn each failure into an `ObjectError` that begins with the URL."""
         try:
             yield
         except ObjectError as error:

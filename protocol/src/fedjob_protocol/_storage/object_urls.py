@@ -19,11 +19,17 @@ def url_parts(text: str) -> tuple[str, str, str] | None:
 def is_object_url(text: str) -> bool:
     """Return whether a text starts with the scheme of an object store."""
     parts = url_parts(text)
-    return parts is not None and parts[0] in SCHEMES
+    if parts is None:
+        return False
+    scheme, _, _ = parts
+    return scheme in SCHEMES
 
 
 def url_problem(text: str) -> str | None:
-    """Return why a URL cannot be used, or ``None`` for a path or a good URL. Only its scheme is quoted."""
+    """Return why a URL cannot be used, or ``None`` for a path or a good URL.
+
+    The message quotes only the scheme, since the rest may contain credentials.
+    """
     if (parts := url_parts(text)) is None:
         return None
     scheme, bucket, key = parts
@@ -36,6 +42,9 @@ def url_problem(text: str) -> str | None:
         return f"the URL has no valid bucket; {form}"
     if re.fullmatch(r"[0-9]+(\.[0-9]+){3}", bucket):  # no store allows such a name
         return f"the URL has an address in place of the bucket; {form}, and set the endpoint in an environment variable"
-    if key and ({"", ".", ".."} & set(key.removesuffix("/").split("/")) or re.search(r"[\x00-\x1f\x7f]", key)):
+    segments = key.removesuffix("/").split("/") if key else []
+    has_invalid_segment = any(segment in ("", ".", "..") for segment in segments)
+    has_control_character = re.search(r"[\x00-\x1f\x7f]", key)
+    if has_invalid_segment or has_control_character:
         return f"the URL has a control character, or a part that is empty, . or ..; {form}"
     return None

@@ -1,6 +1,7 @@
-"""The mark of a file that holds one client's own model: its personal one, or the one that it has trained alone.
+"""The entry in a model file's metadata which says that it holds one client's own model, and not the job's.
 
-Only an export writes it. No program sends it.
+That is either its *personal* model, the job's model with the layers that stay at this client, or the model that it has
+trained *alone*, on its own data, for comparison. Only an export writes the entry. No program sends it.
 """
 
 from collections.abc import Mapping
@@ -24,7 +25,7 @@ class OwnModel(Answer):
 
     @property
     def title(self) -> str:
-        """The model in messages."""
+        """The name of the model in messages."""
         return f"model that {self.client} has trained alone" if self.is_alone else f"personal model of {self.client}"
 
     @property
@@ -34,6 +35,6 @@ class OwnModel(Answer):
 
 
 def own_model_of(metadata: Mapping[str, str]) -> OwnModel | None:
-    """Return the mark in a file's metadata; raise `ValueError` if it is not valid."""
+    """Return the entry in a file's metadata, if there is one; raise `ValueError` if it is not valid."""
     text = metadata.get(OWN_MODEL_KEY)
     return None if text is None else OwnModel.model_validate_json(text)

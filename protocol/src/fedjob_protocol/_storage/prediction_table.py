@@ -15,7 +15,7 @@ def prediction_table(
 
     Args:
         found: An answer of ``/predict``.
-        names: The spelling of the classes, by their keys.
+        names: The spelling to print for each class, by the normalised name that the answer has.
         leading: The columns that identify the inputs; by default their numbers from 1, and any ``ids``.
     """
 
@@ -23,18 +23,26 @@ def prediction_table(
         return names.get(str(value), value) if isinstance(value, int | str) else value
 
     outputs = found["outputs"]
-    chances = found.get("probabilities")
+    probabilities = found.get("probabilities")
     labels = found.get("labels")
-    columns = [*(leading or {"row": range(1, len(outputs) + 1)}).items()]
-    columns += [("id", found["ids"])] if "ids" in found else []
-    columns += [("prediction", [*map(spelt, outputs)])]
-    columns += [] if labels is None else [("label", [*map(spelt, labels)])]
-    classes = (found.get("classes") or range(len(chances[0]))) if chances else ()
-    yield [*(title for title, _ in columns), *(f"probability_{spelt(name)}" for name in classes)]
-    for at in range(len(outputs)):
-        row_cells = [cells[at] for _, cells in columns]
-        row_chances = chances[at] if chances else ()
-        yield [*row_cells, *(f"{chance:.6g}" for chance in row_chances)]
+    identifiers: Mapping[str, Sequence[Any]] = leading or {"row": range(1, len(outputs) + 1)}
+    columns = list(identifiers.items())
+    if "ids" in found:
+        columns.append(("id", found["ids"]))
+    columns.append(("prediction", [spelt(output) for output in outputs]))
+    if labels is not None:
+        columns.append(("label", [spelt(label) for label in labels]))
+
+    header = [title for title, _ in columns]
+    if probabilities:
+        classes = found.get("classes") or range(len(probabilities[0]))
+        header += [f"probability_{spelt(name)}" for name in classes]
+    yield header
+    for position in range(len(outputs)):
+        row = [cells[position] for _, cells in columns]
+        if probabilities:
+            row += [f"{probability:.6g}" for probability in probabilities[position]]
+        yield row
 
 
 def write_csv(rows: Iterable[Sequence[Any]], stream: IO[str]) -> None:

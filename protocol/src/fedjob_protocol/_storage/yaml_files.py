@@ -1,4 +1,7 @@
-"""Read YAML within limits, and manifests as kubectl does. Needs PyYAML, which its users depend on."""
+"""Read YAML with limits on size and nesting, and read a job's manifest with the meaning that it has for kubectl.
+
+This package does not require PyYAML, so each program that imports this module has to.
+"""
 
 import json
 import math
@@ -46,13 +49,14 @@ class BoundedLoader(yaml.SafeLoader):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._depth = 0
-        self._size = 0
-        self._sizes: dict[yaml.Node, int] = {}
+        self._size = 0  # characters and values so far, with aliases expanded
+        self._sizes: dict[yaml.Node, int] = {}  # the same for each node that is complete
 
     @override
     def scan_to_next_token(self) -> None:
         """Skip blanks, and tabs that cannot be indentation."""
         super().scan_to_next_token()
+        # A tab could indent only outside of [] and {} (flow_level 0), at a place where a key may begin.
         while self.peek() == "\t" and (self.flow_level or not self.allow_simple_key):
             self.forward()
             super().scan_to_next_token()
@@ -87,6 +91,7 @@ class _Loader(BoundedLoader):
     """The loader of manifests, without PyYAML's rules for scalars."""
 
     allows_tags = False
+    # The empty pattern tags every scalar without quotes as plain, so that `_plain` decides its type.
     yaml_implicit_resolvers = {None: [(_PLAIN, re.compile(""))]}  # noqa: RUF012 - PyYAML's interface
 
 
@@ -113,8 +118,10 @@ def read_text(path: Path) -> str:
 def read_manifest(path: Path) -> JsonValue:
     """Return the only document of a file; raise `YamlError`."""
     documents = read_documents(read_text(path))
-    if len(documents) != 1:
-        raise YamlError(f"has {len(documents)} documents; put each job into its own file" if documents else "is empty")
+    if not documents:
+        raise YamlError("is empty")
+    if len(documents) > 1:
+        raise YamlError(f"has {len(documents)} documents; put each job into its own file")
     return documents[0]
 
 
@@ -142,7 +149,9 @@ def yaml_errors(text: str) -> Iterator[None]:
         raise YamlError(f"line {line}: character U+{ord(text[error.position]):04X} is not allowed") from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        problem = "a tab cannot indent; use spaces" if error.problem == _TAB else error.problem or error.context
+        problem = error.problem or error.context
+        if error.problem == _TAB:
+            problem = "a tab cannot indent; use spaces"
         if no_break_space := re.search(r"(?m)(^ *-?|:)\xa0", text):
             line = text.count("\n", 0, no_break_space.end()) + 1
             problem = f"{problem}; line {line} has a no-break space, replace it by a space"
@@ -167,19 +176,22 @@ def _plain(node: yaml.Node, text: str) -> JsonValue:
     if not _NUMBER.fullmatch(text):
         return text
     digits = text.replace("_", "").lower()
+    base = 8 if re.match("[-+]?0[0-7]", digits) else 0  # 010 is octal; with 0, a prefix such as 0x decides
     number: int | float
     try:
-        number = int(digits, 8 if re.match("[-+]?0[0-7]", digits) else 0)
+        number = int(digits, base)
         is_valid = abs(number) < 2**64
     except ValueError:  # a fraction, an exponent, or 08
         number = float(digits.replace(".inf", "inf").replace(".nan", "nan"))
         is_valid = math.isfinite(number)
     if not is_valid:
         fail_at(node, f"{text:.40} is not a number that JSON can hold")
-    return int(number) if abs(number) < 2**63 and number == int(number) else number
+    fits_int64 = abs(number) < 2**63 and number == int(number)  # so 1e3 is the integer 1000
+    return int(number) if fits_int64 else number
 
 
 def _mapping(node: yaml.MappingNode) -> dict[str, JsonValue]:
+    """Return a mapping whose own keys override those that it merges in with ``<<``."""
     merged: dict[str, JsonValue] = {}
     explicit: dict[str, JsonValue] = {}
     lines: dict[str, int] = {}

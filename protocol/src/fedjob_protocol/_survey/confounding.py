@@ -1,8 +1,11 @@
 """Find the estimates of Newton's method that an intercept for each site would change much.
 
-No site sends anything for this. The sums of the first step are the cross-products of inputs and outcome, and the survey
-has their means by site. Together they give least squares with and without the sites: exactly the two linear models, and
-a linear approximation of other families.
+Such an estimate is *confounded* by site: a treatment looks harmful if the site with the sickest patients uses it most.
+
+No site sends anything for this. The sums of the first step give the cross-products of inputs and outcome, and the
+*survey*, the sites' summaries before round 1, has their means by site. Together they give least squares with one
+intercept (*pooled*) and with one for each site (*within*). That is exact for a linear model, and an approximation for
+other families. The *preparation* says how columns became standardised inputs.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,7 +25,12 @@ from fedjob_protocol.strategies._diagnostics import changes_much
 from fedjob_protocol.strategies._newton import as_vector
 
 FEW_ROWS: Final = 0.05
-"""The share of the rows that may be at sites which cannot be told apart."""
+"""A check without findings still counts if sites with less than this share of the rows had to be taken as one."""
+
+# Positions in the sums and cross-products. The sum of the constant 1 is the number of rows.
+_INPUTS: Final = slice(None, -2)
+_CONSTANT: Final = -2
+_OUTCOME: Final = -1
 
 
 def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) -> tuple[str, ...] | None:
@@ -31,44 +39,64 @@ def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) ->
     preparation = state.preparation
     if not sums.keys() >= {"rows", "loss", "score", "information"}:  # the user's algorithm may ask for others
         return None
-    if preparation is None or "b" not in state.model or as_vector(state.model).any():
+    has_intercept = "b" in state.model
+    if preparation is None or not has_intercept:
+        return None
+    if as_vector(state.model).any():  # the sums give cross-products only where all coefficients are 0
         return None
     if len(sites) < 2 or all(site.is_partition for site in sites):
         return None
     products = _cross_products(sums, preparation, sites)
     groups = [site_sums for site in sites if (site_sums := _site_sums(site, preparation)) is not None]
-    total = products[-2]
-    untold = len(sites) - len(groups)
-    if untold:  # they count as one site
+    total = products[_CONSTANT]
+    sites_without_sums = len(sites) - len(groups)
+    if sites_without_sums:  # they form the last group
         groups.append(total - sum(groups))
-    if min(group[-2] for group in groups) < 0.5 or not np.allclose(sum(groups), total, atol=1e-3):
+    has_empty_group = min(group[_CONSTANT] for group in groups) < 0.5
+    if has_empty_group or not np.allclose(sum(groups), total, atol=1e-3):
         return None  # the survey describes other rows
-    pooled = _least_squares(products, [total], [True] * len(preparation.terms))
-    within = _least_squares(products, groups, [effect.estimate is not None for effect in pooled])
+    pooled = _least_squares(products, [total], are_used=[True] * len(preparation.terms))
+    within = _least_squares(products, groups, are_used=[effect.estimate is not None for effect in pooled])
     changes = tuple(_changes(pooled, within, preparation))
-    return changes if changes or untold < 2 or groups[-1][-2] < FEW_ROWS * total[-2] else None
+    if changes or sites_without_sums < 2:
+        return changes
+    # Differences among the sites of the last group cannot show, so finding none means little if they have many rows.
+    merged_rows = groups[-1][_CONSTANT]
+    return () if merged_rows < FEW_ROWS * total[_CONSTANT] else None
 
 
 def _cross_products(sums: Mapping[str, Floats], preparation: Preparation, sites: Sequence[SiteSummary]) -> Floats:
-    """Return those of the inputs, the constant 1 and the outcome, in this order."""
-    inputs = sums["information"]
-    outcome = sums["score"]
-    if preparation.classes:  # every row has the probability 1/2
+    """Return the matrix of the cross-products of the inputs, the constant 1 and the outcome, in this order.
+
+    Below, x is a row's inputs with the constant and y its outcome. ``xx``, ``xy`` and ``yy`` are sums over all rows.
+    """
+    information = sums["information"]
+    score = sums["score"]
+    intercept_row = information[-1]
+    if preparation.classes:
+        # Logistic: a row of weight w adds w x (y - 1/2) to the score, w xx / 4 to the information, and w² xx / 4 to
+        # the variance. The weights cancel, since (no + yes) w - w² = no yes for both w = no and w = yes.
         no, yes = preparation.class_weights or (1.0, 1.0)
-        outcome = (outcome + 2 * inputs[-1]) / yes
-        inputs = 4 * ((no + yes) * inputs - sums.get("variance", inputs)) / (no * yes)
-        squares = outcome[-1]
-    elif preparation.has_fixed_dispersion:  # every row has the mean 1
-        outcome = outcome + inputs[-1]
-        deviation = spread([site.outcome for site in sites])[1]
-        squares = outcome[-1] ** 2 / sums["rows"] + sums["rows"] * deviation**2
+        xy = (score + 2 * intercept_row) / yes
+        xx = 4 * ((no + yes) * information - sums.get("variance", information)) / (no * yes)
+        yy = xy[-1]  # the sum of y, which is 0 or 1
+    elif preparation.has_fixed_dispersion:
+        # Counts: a row adds x (y - 1) to the score.
+        xx = information
+        xy = score + intercept_row
+        outcome_total = xy[-1]
+        _, deviation = spread([site.outcome for site in sites])
+        yy = outcome_total**2 / sums["rows"] + sums["rows"] * deviation**2
     else:
-        squares = 2 * sums["loss"]
-    return np.vstack([np.column_stack([inputs, outcome]), np.append(outcome, squares)])
+        # Linear: a row adds x y to the score, and y² / 2 to the loss.
+        xx = information
+        xy = score
+        yy = 2 * sums["loss"]
+    return np.vstack([np.column_stack([xx, xy]), np.append(xy, yy)])
 
 
 def _site_sums(site: SiteSummary, preparation: Preparation) -> Floats | None:
-    """Return the sums of the same columns at a site; ``None`` if it has not told one."""
+    """Return a site's sums of the inputs, the constant and the outcome; ``None`` if its summary withholds one."""
     parts = {part.key: part for part in site.columns}
     outcome = Feature(key="", levels=preparation.classes or None, mean=preparation.mean, scale=preparation.scale)
     input_sums = [_column_sums(parts[feature.key], feature, site.rows) for feature in preparation.inputs]
@@ -77,42 +105,58 @@ def _site_sums(site: SiteSummary, preparation: Preparation) -> Floats | None:
 
 
 def _column_sums(part: ColumnSummary, feature: Feature, rows: int) -> list[float]:
+    """Return a site's sum of each input that a column gives, or NaN if its summary hides rare values."""
     if feature.levels is None:
-        return [np.nan if part.is_masked else part.counted * (spread([part])[0] - feature.mean) / feature.scale]
+        if part.is_masked:
+            return [np.nan]
+        mean, _ = spread([part])
+        return [part.counted * (mean - feature.mean) / feature.scale]
     if (counts := rows_by_level(part, feature.levels, rows)) is None:
         return [np.nan]
-    filled = [count + part.missing * (key == feature.usual) for key, count in zip(feature.levels, counts, strict=True)]
+    # Missing values count as the usual level. The first level is the reference, and gives no input.
+    filled = [
+        count + part.missing if key == feature.usual else count
+        for key, count in zip(feature.levels, counts, strict=True)
+    ]
     return [(count - rows * feature.mean) / feature.scale for count in filled[1:]]
 
 
 def _least_squares(products: Floats, groups: Sequence[Floats], are_used: Sequence[bool]) -> list[Effect]:
-    """Fit some inputs with an intercept for each group."""
-    rows = round(products[-2, -2])
-    centred = products - sum(np.outer(sums, sums) / sums[-2] for sums in groups)
+    """Fit the inputs in ``are_used`` with an intercept for each group of rows, given the sums of each group."""
+    rows = round(products[_CONSTANT, _CONSTANT])
+    centred = products - sum(np.outer(sums, sums) / sums[_CONSTANT] for sums in groups)
     # An input that is constant within the groups leaves only rounding, which grows with the rows.
-    varies = np.logical_and(are_used, np.diagonal(centred)[:-2] > 1e-8 * rows)
-    information = centred[:-2, :-2] * np.outer(varies, varies)
+    varies = np.logical_and(are_used, np.diagonal(centred)[_INPUTS] > 1e-8 * rows)
+    information = centred[_INPUTS, _INPUTS] * np.outer(varies, varies)
+    # A collinear input has zeros in `directions`, and `causes` marks the inputs from which it follows.
     directions, causes = basis_of(information, rows)
-    step = newton_step(directions, centred[-1, :-2], information)
-    variance = max(centred[-1, -1] - step.gain, 1e-9) / max(rows - len(groups) - directions.shape[1], 1)
+    step = newton_step(directions, centred[_OUTCOME, _INPUTS], information)
+    rank = directions.shape[1]
+    residual_squares = max(centred[_OUTCOME, _OUTCOME] - step.gain, 1e-9)
+    residual_degrees = max(rows - len(groups) - rank, 1)
+    variance = residual_squares / residual_degrees
     errors = np.sqrt(variance * np.diagonal(step.covariance))
-    are_own = directions.any(axis=1)
-    if len(groups) > 1:  # inputs that together tell the site have another meaning within sites
-        are_own &= ~causes.any(axis=0)
+    are_estimable = directions.any(axis=1)
+    if len(groups) > 1:  # inputs that together identify the site have another meaning within sites
+        are_estimable &= ~causes.any(axis=0)
     return [
-        Effect(estimate=value, standard_error=error) if is_own else Effect()
-        for value, error, is_own in zip(step.change, errors, np.asarray(are_own), strict=True)
+        Effect(estimate=value, standard_error=error) if is_estimable else Effect()
+        for value, error, is_estimable in zip(step.change, errors, np.asarray(are_estimable), strict=True)
     ]
 
 
 def _changes(pooled: Sequence[Effect], within: Sequence[Effect], preparation: Preparation) -> Iterator[str]:
+    """Describe the large changes, with figures only for a linear model, where they are exact."""
+    is_linear = not preparation.classes and not preparation.has_fixed_dispersion
     for term, before, after in zip(preparation.terms, pooled, within, strict=True):
         if before.estimate is None or after.estimate is None or not changes_much(before, after):
             continue
-        old, new = (value * preparation.scale / term.feature.scale for value in (before.estimate, after.estimate))
-        if not (preparation.classes or preparation.has_fixed_dispersion):
+        old = before.estimate * preparation.scale / term.feature.scale
+        new = after.estimate * preparation.scale / term.feature.scale
+        is_significant = abs(after.estimate) > 2 * (after.standard_error or 0)
+        if is_linear:
             yield f"{term.name} is {new:.3g} instead of {old:.3g}"
-        elif old * new < 0 and abs(after.estimate) > 2 * (after.standard_error or 0):
+        elif old * new < 0 and is_significant:
             yield f"{term.name} has the opposite sign"
         else:
             yield f"{term.name} is much {'higher' if new > old else 'lower'}"

@@ -2,6 +2,7 @@
 
 By default the event is the value that is sorted last, which is wrong for Dead and Living. And every value that is not
 the event counts as none, even Unknown. These checks run before any model is fitted.
+Values are compared by their *keys*, in lower case and with 1 and 0 for yes and no.
 """
 
 import re
@@ -25,6 +26,7 @@ _NO_EVENT: Final = re.compile(
     r"0|n|no|none|(no|non|not)[\W_].*|absent|alive|benign|censored|control|healthy|neg(ative)?|normal"
 )
 _ORDERED: Final = re.compile(r"[\d<>≤≥-].*")
+"""A number or a range, such as ``>50``, whose place in the order has a meaning."""
 _CENSORING: Final = re.compile(r"cnsr|(is[ _]?)?censored", re.IGNORECASE)
 MISCOUNTED: Final = {
     "unknown": (
@@ -38,7 +40,8 @@ MISCOUNTED: Final = {
 def miscounted(events: Collection[str], others: Collection[str]) -> Iterator[str]:
     """Yield the keys of `MISCOUNTED` for the values that count as no event, but seem to mean something else."""
     numbers = {key for key in (*events, *others) if is_number(key)}
-    if ("9" in others and numbers <= {*"012349"}) or any(map(_UNKNOWN.fullmatch, others)):
+    is_nine_a_code = "9" in others and numbers <= {"0", "1", "2", "3", "4", "9"}  # and not the end of a scale
+    if is_nine_a_code or any(map(_UNKNOWN.fullmatch, others)):
         yield "unknown"
     if _DEAD.intersection(events) and _DEAD.intersection(others):
         yield "dead"
@@ -50,7 +53,7 @@ def event_warnings(
     """Yield the warnings about an outcome of yes and no.
 
     Args:
-        name: Of its column.
+        name: The name of the outcome's column.
         events: The values that count as the event. With ``others``, they are quoted only if there are just two.
         others: The values that count as no event.
         is_stated: The user or a convention has chosen the events.
@@ -64,14 +67,18 @@ def event_warnings(
         return
     if _CENSORING.fullmatch(name) and (events, others) == ([YES], [NO]):
         yield f"the outcome {name!r} seems to mark censored rows, but these count as the events; {remedy}"
-    elif not _is_settled(events[0], others[0]):
+    elif not _is_plausible_event(events[0], others[0]):
         problem = f"{events[0]!r} counts as the event, and not {others[0]!r}, only because it is sorted last"
         yield f"in the outcome {name!r}, {problem}; {remedy}"
 
 
-def _is_settled(event: str, other: str) -> bool:
-    if in_order([event, other]) == (event, other):  # the user has changed the order
+def _is_plausible_event(event: str, other: str) -> bool:
+    """Return whether more than the order of the alphabet speaks for taking ``event`` as the event."""
+    if in_order([event, other]) == (event, other):  # the event is not sorted last, so the user has chosen the order
         return True
-    if other == YES or _UNKNOWN.fullmatch(event) or _NO_EVENT.fullmatch(event.lstrip("0123456789_-.:= ")):
+    without_numbering = event.lstrip("0123456789_-.:= ")  # "2: alive" becomes "alive"
+    if other == YES or _UNKNOWN.fullmatch(event) or _NO_EVENT.fullmatch(without_numbering):
         return False
-    return bool(_EVENT.fullmatch(event) or _NO_EVENT.fullmatch(other) or all(map(_ORDERED.fullmatch, (event, other))))
+    if _EVENT.fullmatch(event) or _NO_EVENT.fullmatch(other):
+        return True
+    return bool(_ORDERED.fullmatch(event) and _ORDERED.fullmatch(other))

@@ -1,7 +1,9 @@
 """The findings of a survey of images or texts, whose sites have only their classes to compare.
 
-The survey collects each site's counts by class before round 1. Classes are matched by name, so these functions look
-for misspelt and absent ones. Sites *are apart* if they have files of their own, and not parts of one partition.
+The survey collects each site's counts by class before round 1. Classes are matched by name, so these functions look for
+misspelt and absent ones. Sites *are apart* if they have files of their own, and not parts of one partition. A site does
+not name a class that is *rare* there, with fewer than ``min_cell`` examples. The *design* holds the settings that all
+sites share.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -16,11 +18,13 @@ _LIST_THEM: Final = "list all classes in data.parameters.classes"
 
 def noun(design: Design) -> str:
     """Return the word for several examples."""
-    return {None: "rows", IMAGES: "pictures"}.get(design.data_set, "texts")
+    if design.data_set is None:
+        return "rows"
+    return "pictures" if design.data_set == IMAGES else "texts"
 
 
 def label_problem(sites: Sequence[SurveyedSite], *, are_apart: bool) -> str | None:
-    """Return why the classes cannot be united."""
+    """Return why the sites' classes cannot be merged into one list, or ``None`` if they can."""
     design = sites[0].summary.design
     labels = [site.summary.label for site in sites]
     if design.classes is not None or design.outcome is Outcome.NONE:
@@ -30,7 +34,10 @@ def label_problem(sites: Sequence[SurveyedSite], *, are_apart: bool) -> str | No
         least = max(site.summary.min_cell for site in rare)
         problem = f"a class at {shortened([site.name for site in rare], 5)} is too rare to be named"
         return f"{problem}, as no site has {least} {noun(design)} of it to train on; {_LIST_THEM}, or remove that one"
-    if are_apart and not any(part.has_rare or len(part.levels) in (1, len(reported)) for part in labels):
+    # A site with all classes shows that they are distinct, and one with rare classes may have all. A site with a single
+    # class suggests that the sites differ by design.
+    may_be_distinct = any(label.has_rare or len(label.levels) in (1, len(reported)) for label in labels)
+    if are_apart and not may_be_distinct:
         rename = "rename the folders, " if design.data_set == IMAGES else ""
         remedy = f"{rename}map the names with data.parameters.recode, or {_LIST_THEM}"
         return f"no site has all of them, so some may be one class under two names; {remedy}"
@@ -38,7 +45,7 @@ def label_problem(sites: Sequence[SurveyedSite], *, are_apart: bool) -> str | No
 
 
 def lacking(summary: SiteSummary, classes: Collection[str]) -> set[str]:
-    """Return the classes that a site does not tell, whatever its size: it may have misspelt a folder."""
+    """Return the classes that a site does not name. Even at a small site, the cause may be a misspelt folder."""
     return set(classes) - {level.key for level in summary.outcome.levels}
 
 
@@ -58,8 +65,9 @@ def warnings(sites: Sequence[SurveyedSite], *, are_apart: bool) -> Iterator[str]
             yield f"{site.name}: {_unusable(count, design)} left out; the site's log names which"
         if are_apart and (keys := in_order(lacking(site.summary, names))):
             yield absent(site.name, design, [names[key] for key in keys])
-    whole = [site for site in sites if not site.summary.is_partition]  # an evaluator has all parts of a partition
-    if few := [site.name for site in whole if 0 < site.summary.held_out < site.summary.min_cell]:
+    # A small part of a partition does not matter, since an evaluator has all parts.
+    with_own_files = [site for site in sites if not site.summary.is_partition]
+    if few := [site.name for site in with_own_files if 0 < site.summary.held_out < site.summary.min_cell]:
         problem = f"too few {noun(design)} are held out for the site to send metrics"
         failure = ", so an evaluation by the clients fails the job" if len(few) == len(sites) else ""
         yield f"{shortened(few, 5)}: {problem}{failure}; raise data.parameters.heldOut"
@@ -80,8 +88,9 @@ def _unusable(count: int, design: Design) -> str:
 def spellings(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     """Yield a note for each class whose name differs between sites."""
     names: dict[str, set[str]] = {}
-    for level in (level for site in sites for level in site.summary.label.levels):
-        names.setdefault(level.key, set()).add(level.name)
+    for site in sites:
+        for level in site.summary.label.levels:
+            names.setdefault(level.key, set()).add(level.name)
     for spelt in names.values():
         if len(spelt) > 1:
             yield f"these names count as one class: {shortened(sorted(map(repr, spelt)), 5)}"

@@ -2,10 +2,19 @@
 
 Each site compares its summary with the totals in `site_flags`, and adds a 1 for each finding, a *flag*, to a secure
 sum. The operator turns the counts into warnings in `flagged`. The *blank* is the summary without figures that all
-sites share; it fixes the order of the flags.
+sites share; it fixes the order of the flags. A *part* is the summary of one column, and a *key* a normalised name.
+
+The flags of a column, besides the values of `Sign`, which a site finds in its rows:
+
+- ``sparse``, ``constant``, ``varies``: the site has mostly missing values, only one value, or several.
+- ``meant``: a misspelt name in ``ignore`` may mean this column.
+- ``far``, ``nearly_far``: its mean or standard deviation is far from that of the other sites.
+- ``coding``: its numbers seem to be codes, such as 1 and 2.
+- ``lacks``, ``complete``: it lacks a level that is frequent elsewhere, or may have all.
+- ``spelling``: it lacks a level, and has one that no other site has.
 
 A server may invent the totals. So a flag depends only on the summary that the site would tell in a plain survey, and
-no totals make a function here fail: a failure is not masked.
+no totals make a function here fail: the server would see which site has failed.
 """
 
 import math
@@ -36,20 +45,25 @@ BUCKETS: Final = 256
 _CODING_BITS: Final = 20
 """The counts of all `CODINGS` share one entry, so that the flags take no more room than the survey's sums."""
 _READER_WARNING: Final = "0/meant"
-"""The outcome never raises ``meant``, so this flag keeps the layout that older clients have."""
+"""The flag for a warning of a file's reader. It reuses a flag that the outcome never raises, since a new entry would
+change the layout that older clients have."""
+_OUTCOME_POSITION: Final = 0
 _ROUNDING: Final = 1e-9
 
 
 def pooled_columns(total: SiteSummary) -> tuple[PooledColumn, ...]:
     """Return the outcome, then the other columns."""
-    return tuple(
-        PooledColumn(
-            part.counted,
-            *spread([part]),
-            dict(level_rows([part])) if part.kind is Kind.CATEGORY else {},
-            rules.has_many_gaps(part.missing, total.rows),
-        )
-        for part in (total.outcome, *total.columns)
+    return tuple(_pooled_column(part, total.rows) for part in (total.outcome, *total.columns))
+
+
+def _pooled_column(part: ColumnSummary, all_rows: int) -> PooledColumn:
+    mean, deviation = spread([part])
+    return PooledColumn(
+        counted=part.counted,
+        mean=mean,
+        deviation=deviation,
+        rows=dict(level_rows([part])) if part.kind is Kind.CATEGORY else {},
+        has_many_gaps=rules.has_many_gaps(part.missing, all_rows),
     )
 
 
@@ -70,36 +84,37 @@ def flag_layout(blank: SiteSummary) -> list[str]:
         for position, part in enumerate((blank.outcome, *blank.columns))
         for flag in _flags_of(part)
     ]
-    if blank.design.positive is not None and blank.design.classes is None:
+    unlisted_labels_count_as_no = blank.design.positive is not None and blank.design.classes is None
+    if unlisted_labels_count_as_no:
         names += [*MISCOUNTED, "no_events", "negative", *(f"negative/{bucket}" for bucket in range(BUCKETS))]
     return names
 
 
 def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[dict[str, int], list[str]]:
     """Return the entries that a site adds to the sum, and the warnings for its owner."""
-    raised = dict(_table_flags(summary, pooled[0]))
+    raised = dict(_table_flags(summary, pooled[_OUTCOME_POSITION]))
     entries = dict.fromkeys(raised, 1)
     lines = [line for line in raised.values() if line]
     if of_reader := reader_warnings(summary):
         entries[_READER_WARNING] = 1
         lines += [f"{THIS_SITE}: {warning}" for warning in of_reader]
-    meant = {
-        near for key in summary.unmatched or () for near in near_names(key, (part.key for part in summary.columns))
-    }
+    column_keys = [part.key for part in summary.columns]
+    meant = {near for key in summary.unmatched or () for near in near_names(key, column_keys)}
     for position, (part, total) in enumerate(zip((summary.outcome, *summary.columns), pooled, strict=True)):
-        if not position and summary.design.outcome is not Outcome.VALUES:
-            continue
+        if position == _OUTCOME_POSITION and summary.design.outcome is not Outcome.VALUES:
+            continue  # `_table_flags` has compared the classes
         name = repr(part.name)
-        distance = dict(_distance(part, total))
-        flags = dict.fromkeys(
-            [*rules.column_flags(summary, part, total), *distance, *["meant"] * (part.key in meant)], 1
-        )
+        distance_warnings = dict(_distance_flags(part, total))
+        flags = dict.fromkeys([*rules.column_flags(summary, part, total), *distance_warnings], 1)
+        if part.key in meant:
+            flags["meant"] = 1
         if part.coding in CODINGS:
-            flags["coding"] = 1 << _CODING_BITS * CODINGS.index(part.coding)
+            flags["coding"] = 1 << (_CODING_BITS * CODINGS.index(part.coding))
         entries |= {f"{position}/{flag}": flags[flag] for flag in _flags_of(part) if flag in flags}
-        here = dict.fromkeys([*flags, "varies"], THIS_SITE)
-        lines += [*_warnings.own_faults(name, summary, here), *distance.values()]
-        lines += _warnings.differences(name, _values(total, THIS_SITE), here, 0)
+        # A site cannot know whether the column varies at another one, so its warnings assume that.
+        sites_by_flag = dict.fromkeys([*flags, "varies"], THIS_SITE)
+        lines += [*_warnings.own_faults(name, summary, sites_by_flag), *distance_warnings.values()]
+        lines += _warnings.differences(name, _describe_levels(total, THIS_SITE), sites_by_flag, lacking=0)
     return entries, lines
 
 
@@ -109,7 +124,7 @@ def _table_flags(summary: SiteSummary, outcome: PooledColumn) -> Iterator[tuple[
         yield flag, None
     for key in summary.unmatched or ():
         yield f"unmatched/{_bucket(key)}", f"there is no column {key!r} to ignore"
-    if summary.design.data_set:
+    if summary.design.data_set:  # images or texts
         classes = outcome.rows.keys() & set(summary.design.classes or ())
         for key in sorted(examples.lacking(summary, classes)):
             yield f"absent/{key}", examples.absent(THIS_SITE, summary.design, [key])
@@ -136,21 +151,24 @@ def _silent_flags(summary: SiteSummary) -> Iterator[str]:
         yield f"negative/{_bucket(key)}"
 
 
-def _distance(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[str, str]]:
-    here = Sample(part.counted, *spread([part]))
-    others = _without(part, total)
+def _distance_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[str, str]]:
+    """Yield ``far`` or ``nearly_far`` with its warning, if this site's numbers differ much from the others'."""
+    mean, deviation = spread([part])
+    here = Sample(part.counted, mean, deviation)
+    others = _other_sites(part, total)
     is_time = rules.has_sign(part, Sign.TIME)
     if not here.deviation or not others or rules.has_two_codes(total):
         return
-    if rules.is_far(here, others, NEARLY_FAR, is_time=is_time):
+    if rules.is_far(here, others, share=NEARLY_FAR, is_time=is_time):
         line = (
             f"{THIS_SITE}: column {part.name!r} has mean {here.mean:.4g} and standard deviation {here.deviation:.3g}, "
             f"the other sites together {others.mean:.4g} and {others.deviation:.3g}; {_warnings.CHECK_UNIT}"
         )
-        yield "far" if rules.is_far(here, others, is_time=is_time) else "nearly_far", line
+        flag = "far" if rules.is_far(here, others, is_time=is_time) else "nearly_far"
+        yield flag, line
 
 
-def _without(part: ColumnSummary, total: PooledColumn) -> Sample | None:
+def _other_sites(part: ColumnSummary, total: PooledColumn) -> Sample | None:
     """Return the numbers of the other sites; ``None`` unless they vary."""
     mean, deviation = spread([part])
     count = total.counted - part.counted
@@ -158,12 +176,16 @@ def _without(part: ColumnSummary, total: PooledColumn) -> Sample | None:
         return None
     offset = mean - total.mean
     squares = total.counted * total.deviation**2
-    left = squares - part.counted * (deviation**2 + offset**2 * total.counted / count)
-    width = math.sqrt(left / count) if left > _ROUNDING * squares else 0.0
-    return Sample(count, total.mean - offset * part.counted / count, width) if width else None
+    # The sum of squares of all rows, less that within this site and that between this site and the others.
+    other_squares = squares - part.counted * (deviation**2 + offset**2 * total.counted / count)
+    other_deviation = math.sqrt(other_squares / count) if other_squares > _ROUNDING * squares else 0.0
+    if not other_deviation:
+        return None
+    other_mean = total.mean - offset * part.counted / count
+    return Sample(count, other_mean, other_deviation)
 
 
-def _values(total: PooledColumn, site: str) -> str:
+def _describe_levels(total: PooledColumn, site: str) -> str:
     common = shortened([key[:30] for key, rows in total.rows.items() if rows >= MIN_CELL], 8)
     return f"{common}, of which {site} uses other ones than the rest"
 
@@ -178,9 +200,10 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
         raised = {flag: count for flag in _flags_of(part) if (count := counts[f"{position}/{flag}"])}
         name = repr(part.name)
         by_column[name] = raised
-        meant += [name] * (position > 0 and raised.get("meant") == sites)
+        if position != _OUTCOME_POSITION and raised.get("meant") == sites:
+            meant.append(name)
         findings.warnings += _warnings.own_faults(name, blank, dict.fromkeys(raised, SOME_SITE))
-        if counts["own_file"]:  # the parts of one file differ by design
+        if counts["own_file"]:  # otherwise the sites partition one file, and differ by design
             findings.warnings += _differences(name, total, raised)
     findings.warnings += _warnings.filled(by_column)
     findings.notes += _warnings.per_unit(by_column, design)
@@ -190,7 +213,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
         problem = "the data may not be read as they are meant"
         findings.warnings.append(f"{SOME_SITE}: {problem}; that site's log has the warning")
     if counts["repeated"]:
-        findings.warnings.append(_warnings.repeated(SOME_SITE, (), design))
+        findings.warnings.append(_warnings.repeated(SOME_SITE, names=(), design=design))
     if any(counts[f"unmatched/{bucket}"] == sites for bucket in range(BUCKETS)):
         findings.warnings.append(_warnings.unmatched("a name", meant))
     return findings
@@ -202,30 +225,33 @@ def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
     findings.warnings += [text.format(blank.label.name) for kind, text in MISCOUNTED.items() if counts.get(kind)]
     if not counts["own_file"]:
         return findings
-    if having := counts.get("negative"):
-        by_label = {counts[f"negative/{bucket}"] for bucket in range(BUCKETS)}
-        if max(by_label) < having:
+    if sites_with_negatives := counts.get("negative"):
+        sites_per_label = {counts[f"negative/{bucket}"] for bucket in range(BUCKETS)}
+        if max(sites_per_label) < sites_with_negatives:
             findings.errors.append(f"the label {label} is coded differently: {_warnings.NO_COMMON_NEGATIVE}")
-        elif any(0 < count <= counts["no_events"] for count in by_label):
+        elif any(0 < count <= counts["no_events"] for count in sites_per_label):
+            # Perhaps only the sites without events have this label, as their word for the event.
             findings.warnings.append(_warnings.missed_events(SOME_SITE, label))
     if absent := [level.name for level in blank.outcome.levels if counts[f"absent/{level.key}"]]:
-        design = blank.design
-        findings.warnings.append(
-            examples.absent(SOME_SITE, design, absent)
-            if design.data_set
-            else _warnings.absent(SOME_SITE, label, absent)
-        )
+        if blank.design.data_set:  # images or texts
+            findings.warnings.append(examples.absent(SOME_SITE, blank.design, absent))
+        else:
+            findings.warnings.append(_warnings.absent(SOME_SITE, label, absent))
     return findings
 
 
 def _differences(name: str, total: PooledColumn, raised: Mapping[str, int]) -> Iterator[str]:
+    """Yield the warnings about how sites differ in a column, given the total of each flag that was raised."""
     packed = raised.get("coding", 0)
-    codings = [
-        coding for position, coding in enumerate(CODINGS) if (packed >> _CODING_BITS * position) % (1 << _CODING_BITS)
-    ]
+    codings = []
+    for coding in CODINGS:
+        packed, sites_with_coding = divmod(packed, 1 << _CODING_BITS)
+        if sites_with_coding:
+            codings.append(coding)
+    is_far = "far" in raised or raised.get("nearly_far", 0) > 1
     if line := _warnings.other_codes(name, dict.fromkeys(codings, "one or more sites")):
         yield line
-    elif Sign.MISSING_CODE not in raised and ("far" in raised or raised.get("nearly_far", 0) > 1):
+    elif is_far and Sign.MISSING_CODE not in raised:  # a code such as 999 explains it, and has its own warning
         yield _warnings.far(SOME_SITE, name)
     sites = dict.fromkeys(raised, SOME_SITE)
-    yield from _warnings.differences(name, _values(total, SOME_SITE), sites, raised.get("lacks", 0))
+    yield from _warnings.differences(name, _describe_levels(total, SOME_SITE), sites, raised.get("lacks", 0))

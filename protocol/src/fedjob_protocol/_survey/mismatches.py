@@ -2,7 +2,10 @@
 
 Each finding names site and column. It is an error if the model would be wrong, and a warning if the sites' patients
 may simply differ. A *part* is one site's summary of one column, and `BySite` holds all parts of a column. Sites *are
-apart* if they have files of their own; the parts of one partitioned file differ by design.
+apart* if they have files of their own; sites that partition one file differ by design.
+
+The *design* holds the settings that all sites share. A *key* is a normalised name, and a *flag* names a finding, such
+as ``sparse``. A summary omits *rare* values, which few patients have; they are *unknown* if no other site names them.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -17,7 +20,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey import examples as _examples
 from fedjob_protocol._survey import open_label, rules
 from fedjob_protocol._survey import warnings as _warnings
-from fedjob_protocol._survey.events import event_warnings as event_doubts
+from fedjob_protocol._survey.events import event_warnings
 from fedjob_protocol._survey.reader_warnings import reader_warnings
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
 from fedjob_protocol._survey.warnings import RECODE, leave_out
@@ -53,7 +56,7 @@ _SETTINGS: Final = {
 
 @dataclass(slots=True)
 class Findings:
-    """Messages by their weight."""
+    """Messages by their severity. Only errors fail the job."""
 
     errors: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
@@ -62,10 +65,10 @@ class Findings:
 
 def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
     """Compare the summaries; ``model`` is the name of a built-in one."""
-    findings = Findings(errors=[*other_designs(sites)], notes=[*_guesses(sites)])
+    findings = Findings(errors=[*other_designs(sites)], notes=[*_reading_notes(sites)])
     if findings.errors:
         return findings
-    of_readers = _grouped((line, site.name) for site in sites for line in reader_warnings(site.summary))
+    of_readers = _sites_by_text((line, site.name) for site in sites for line in reader_warnings(site.summary))
     findings.warnings += [f"{names}: {line}" for line, names in of_readers]
     are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
     _compare_labels(findings, sites, model, are_apart=are_apart)
@@ -76,9 +79,9 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
 def _compare_labels(findings: Findings, sites: Sequence[SurveyedSite], model: str | None, *, are_apart: bool) -> None:
     design = sites[0].summary.design
     labels = {site.name: site.summary.label for site in sites}
-    if design.data_set:
+    if design.data_set:  # images or texts
         if problem := _examples.label_problem(sites, are_apart=are_apart):
-            findings.errors.append(f"the classes are {_values(labels)}: {problem}")
+            findings.errors.append(f"the classes are {_describe_levels(labels)}: {problem}")
         findings.warnings += _examples.warnings(sites, are_apart=are_apart)
         findings.notes += _examples.spellings(sites)
     elif design.outcome is Outcome.NONE:
@@ -88,7 +91,7 @@ def _compare_labels(findings: Findings, sites: Sequence[SurveyedSite], model: st
     elif design.outcome is Outcome.VALUES:
         findings.warnings += _flag_warnings(labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
     elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
-        findings.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
+        findings.errors.append(f"the label {_name(labels)} has {_describe_levels(labels)}: {problem}")
     else:
         findings.warnings += _event_warnings(labels, design, model)
         if are_apart:
@@ -106,12 +109,13 @@ def _compare_inputs(findings: Findings, sites: Sequence[SurveyedSite], model: st
         if error := _dot_error(column, design):
             findings.errors.append(f"column {_name(column)} {error}")
         elif is_left_out(column):
-            # Raw inputs must not depend on how rows are spread, but each site judges a column by its own rows.
+            # Trees take raw inputs, and promise the same model however the rows are spread over sites. That fails if
+            # one site's rows alone make a column unusable, so it deserves a warning.
             is_usable_somewhere = any(part.kind in (Kind.NUMBER, Kind.CATEGORY) for part in column.values())
             if is_usable_somewhere and model_traits(model).takes_raw_inputs:
-                findings.warnings.append(_left_out(column))
+                findings.warnings.append(_why_left_out(column))
             else:
-                findings.notes.append(_left_out(column))
+                findings.notes.append(_why_left_out(column))
         elif error := _column_error(sites, column, design):
             findings.errors.append(f"column {_name(column)} {error}")
         else:
@@ -128,11 +132,12 @@ def _name(column: BySite) -> str:
     return repr(next(iter(column.values())).name)
 
 
-def _sites(column: BySite, holds: Callable[[ColumnSummary], object]) -> str:
+def _sites_where(column: BySite, holds: Callable[[ColumnSummary], object]) -> str:
+    """List the sites whose part meets a condition, as text that is empty if there are none."""
     return shortened([name for name, part in column.items() if holds(part)], 5)
 
 
-def _grouped(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+def _sites_by_text(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     """Return each text once, with the sites that have it."""
     names: dict[str, list[str]] = {}
     for text, name in pairs:
@@ -140,19 +145,25 @@ def _grouped(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     return [(text, shortened(having, 5)) for text, having in names.items()]
 
 
-def _values(column: BySite, least: int = 1) -> str:
-    def listed(part: ColumnSummary) -> str:
-        common = [level.name[:30] for level in part.levels if level.rows >= least]
-        return shortened([*common, *["rare values"] * (part.has_rare or len(common) < len(part.levels))], 8)
+def _describe_levels(column: BySite, least: int = 1) -> str:
+    """Describe the levels with ``least`` rows or more, as in ``f, m at north; female, male at south``."""
 
-    groups = _grouped((listed(part) or "no values", name) for name, part in column.items())
+    def listed(part: ColumnSummary) -> str:
+        names = [level.name[:30] for level in part.levels if level.rows >= least]
+        if part.has_rare or len(names) < len(part.levels):
+            names.append("rare values")
+        return shortened(names, 8)
+
+    groups = _sites_by_text((listed(part) or "no values", name) for name, part in column.items())
     return shortened([f"{text} at {names}" for text, names in groups], 4, "; ")
 
 
-def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
-    for note, names in _grouped((note, site.name) for site in sites for note in site.summary.notes):
+def _reading_notes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    """Yield what the sites have guessed about their files, and how many rows they leave out."""
+    for note, names in _sites_by_text((note, site.name) for site in sites for note in site.summary.notes):
         yield f"{names}: {note}"
-    least = max(MIN_CELL, *(site.summary.min_cell for site in sites))  # the report quotes these notes
+    # The report quotes these notes, so they hide small counts by the strictest site's limit, or by the default one.
+    least = max(MIN_CELL, *(site.summary.min_cell for site in sites))
     for site in sites:
         for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
             if count:
@@ -163,7 +174,7 @@ def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
 def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     """Yield an error for each setting in which the sites differ."""
     for setting in Design.model_fields:
-        groups = _grouped((str(getattr(site.summary.design, setting)), site.name) for site in sites)
+        groups = _sites_by_text((str(getattr(site.summary.design, setting)), site.name) for site in sites)
         if len(groups) > 1:
             listed = shortened([f"{value} at {names}" for value, names in groups], 4, "; ")
             name = _SETTINGS.get(setting, to_camel(setting))
@@ -173,31 +184,39 @@ def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
 def _unknown_references(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]) -> Iterator[str]:
     design = sites[0].summary.design
     if design.has_formula and not any(site.summary.rows for site in sites):
-        return  # the census says why there are no rows
+        return  # a study's first round counts the rows, and says why there are none
     for key, level in design.reference.items():
         known = level_rows(part for part in columns.get(key, {}).values() if part.kind is Kind.CATEGORY)
-        if level not in known:
-            remedy = "write factor() of it in the formula" if design.has_formula else "name a categorical column"
-            if key not in columns and (near := near_names(key, columns)):
-                remedy = f"did you mean {near[0]!r}?"
-            remedy = f"use one of {shortened(in_order(known), 8)}" if known else remedy
-            yield f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}"
+        if level in known:
+            continue
+        if known:
+            remedy = f"use one of {shortened(in_order(known), 8)}"
+        elif key not in columns and (near := near_names(key, columns)):
+            remedy = f"did you mean {near[0]!r}?"
+        elif design.has_formula:
+            remedy = "write factor() of it in the formula"
+        else:
+            remedy = "name a categorical column"
+        yield f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}"
 
 
 def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:
     times = {site.name: site.summary.time for site in sites if site.summary.time}
-    if coded := _sites(times, lambda part: rules.has_sign(part, Sign.MISSING_CODE)):
+    if coded := _sites_where(times, lambda part: rules.has_sign(part, Sign.MISSING_CODE)):
         yield _warnings.missing_code(coded, _name(times))
     if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
         names = sorted({repr(key) for keys in repeating.values() for key in keys})
         yield _warnings.repeated(shortened([*repeating], 5), names, sites[0].summary.design)
+    # patient_rows is positive if patients have several rows, and None if a site has not named their column.
     grouped = [site.name for site in sites if site.summary.patient_rows]
     ungrouped = [site.name for site in sites if site.summary.patient_rows is None and site.name not in repeating]
-    if grouped and ungrouped and not sites[0].summary.design.data_set:
+    is_table = not sites[0].summary.design.data_set
+    if grouped and ungrouped and is_table:
         yield _warnings.without_group(shortened(ungrouped, 5), shortened(grouped, 5))
-    if model_traits(model).is_regression and any(site.summary.patient_rows for site in sites):
+    if model_traits(model).is_regression and grouped:
         yield _warnings.DEPENDENT_ROWS
-    for key in sorted(set.intersection(*({*(site.summary.unmatched or ())} for site in sites))):
+    ignored_but_absent = [set(site.summary.unmatched or ()) for site in sites]
+    for key in sorted(set.intersection(*ignored_but_absent)):
         yield _warnings.unmatched(repr(key), [_name(columns[near]) for near in near_names(key, columns)])
 
 
@@ -212,18 +231,20 @@ def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | N
         outcomes = [site.summary.outcome for site in sites]
         if len(level_rows(outcomes)) < 2 and not any(part.has_rare for part in outcomes):
             return f"all rows count as the same class with positive {list(design.positive)}; correct that list"
-        others = [rules.negative_labels(part, design) for part in labels.values()]
-        if are_apart and any(others) and not set.intersection(*filter(None, others)):
+        negatives_by_site = [keys for part in labels.values() if (keys := rules.negative_labels(part, design))]
+        if are_apart and negatives_by_site and not set.intersection(*negatives_by_site):
             return _warnings.NO_COMMON_NEGATIVE
         return _weight_problem(design, {NO, YES})
     if design.outcome is Outcome.SURVIVAL:
         return None if reported <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
     classes = set(design.classes or reported)
-    if design.classes is None and (unknown := _sites(labels, lambda part: part.has_unknown)):
+    if design.classes is None and (unknown := _sites_where(labels, lambda part: part.has_unknown)):
         other = open_label.AS_VALUES if model_traits(model).has_open_label else "use the model linear"
         return f"some labels at {unknown} are too rare to be named; {name_them}; for numbers {other}"
-    could_have_all = (part.has_rare or len(part.levels) in (1, len(reported)) for part in labels.values())
-    if are_apart and design.classes is None and not any(could_have_all):
+    # A site with all labels shows that they are distinct, and one with rare labels may have all. A site with a single
+    # label suggests that the sites differ by design.
+    may_be_distinct = any(part.has_rare or len(part.levels) in (1, len(reported)) for part in labels.values())
+    if are_apart and design.classes is None and not may_be_distinct:
         return f"no site has all of them, so they may be coded differently; {name_them}"
     if len(classes) < 2:
         return "there is only one class, so there is nothing to learn"
@@ -233,11 +254,14 @@ def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | N
 
 
 def _unmatched_positive(sites: Sequence[SurveyedSite], design: Design) -> Iterator[str]:
+    """Yield an error if an analysis without a model has none of the values that ``positive`` lists."""
     roles = design.roles or {}
-    column = by_column(sites).get(roles.get("event") or roles.get("label", ""), {})
-    is_told = column and not any(part.has_unknown for part in column.values())
-    if design.positive and is_told and level_rows(column.values()).keys().isdisjoint(design.positive):
-        yield f"column {_name(column)} has {_values(column)}, but positive is {list(design.positive)}; correct that"
+    outcome_key = roles.get("event") or roles.get("label", "")
+    column = by_column(sites).get(outcome_key, {})
+    are_all_named = bool(column) and not any(part.has_unknown for part in column.values())
+    if design.positive and are_all_named and level_rows(column.values()).keys().isdisjoint(design.positive):
+        levels = _describe_levels(column)
+        yield f"column {_name(column)} has {levels}, but positive is {list(design.positive)}; correct that"
 
 
 def _weight_problem(design: Design, classes: set[str]) -> str | None:
@@ -250,21 +274,22 @@ def _event_warnings(labels: BySite, design: Design, model: str | None) -> Iterat
     reported = in_order(level_rows(labels.values()))
     if design.positive is not None:
         others = [key for key in reported if key not in design.positive]
-        yield from event_doubts(name, design.positive, others, is_stated=True)
+        yield from event_warnings(name, design.positive, others, is_stated=True)
         return
     traits = model_traits(model)
     classes = design.classes or reported
-    if design.outcome is Outcome.SURVIVAL or traits.is_binary or (traits.has_open_label and len(classes) == 2):
-        yield from event_doubts(name, classes[1:], classes[:1], is_stated=False)
+    is_binary = traits.is_binary or (traits.has_open_label and len(classes) == 2)
+    if design.outcome is Outcome.SURVIVAL or is_binary:
+        yield from event_warnings(name, events=classes[1:], others=classes[:1], is_stated=False)
 
 
 def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     outcomes = {site.name: site.summary.outcome for site in sites}
     names = {level.key: level.name for part in outcomes.values() for level in part.levels}
     pooled = level_rows(outcomes.values())
-    doubtful = {site.name: site.summary.label for site in sites if rules.may_miss_events(site.summary)}
-    elsewhere = level_rows(site.summary.label for site in sites if site.name not in doubtful)
-    if having := _sites(doubtful, lambda part: any(level.key not in elsewhere for level in part.levels)):
+    without_events = {site.name: site.summary.label for site in sites if rules.may_miss_events(site.summary)}
+    elsewhere = level_rows(site.summary.label for site in sites if site.name not in without_events)
+    if having := _sites_where(without_events, lambda part: any(level.key not in elsewhere for level in part.levels)):
         yield _warnings.missed_events(having, _name(outcomes))
     for site in sites:
         if absent := in_order(rules.lacking(site.summary, site.summary.outcome, pooled)):
@@ -274,21 +299,24 @@ def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
 # The other columns
 
 
-def _left_out(column: BySite) -> str:
+def _why_left_out(column: BySite) -> str:
     kind = next((part.kind for part in column.values() if part.kind in UNUSABLE), Kind.EMPTY)
     remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
     hint = "" if kind is Kind.EMPTY else f"; {remedy}"
-    where = _sites(column, lambda part: part.kind is kind)
+    where = _sites_where(column, lambda part: part.kind is kind)
     return f"column {_name(column)} is left out: it has {_WORDS[kind]} at {where}{hint}"
 
 
 def _dot_error(column: BySite, design: Design) -> str | None:
-    """Describe a column that the dot stands for at only some sites. These have already dropped rows for its gaps."""
-    unused = {at: part for at, part in column.items() if part.kind in UNUSABLE or rules.has_sign(part, Sign.UNUSED)}
+    """Describe a column that the dot of ``y ~ .`` stands for at only some sites.
+
+    It cannot simply be left out, since those sites have already dropped the rows in which it is missing.
+    """
+    unused = {site: part for site, part in column.items() if part.kind in UNUSABLE or rules.has_sign(part, Sign.UNUSED)}
     if not design.has_formula or len(unused) in (0, len(column)):
         return None
     kind = next(iter(unused.values())).kind
-    problem = f"has {_WORDS.get(kind, 'no values')} at {_sites(unused, lambda part: part.kind is kind)}"
+    problem = f"has {_WORDS.get(kind, 'no values')} at {_sites_where(unused, lambda part: part.kind is kind)}"
     other = "" if kind is Kind.EMPTY else ", or list it in data.parameters.categorical or numeric"
     return f"{problem}, so the dot cannot stand for it; {leave_out(design)}{other}"
 
@@ -296,36 +324,41 @@ def _dot_error(column: BySite, design: Design) -> str | None:
 def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design) -> str | None:
     if absent := [site.name for site in sites if site.name not in column]:
         remedy = f"give its name there as from in {RECODE}, or {leave_out(design)}"
-        return f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; {remedy}"
-    words = _sites(column, lambda part: part.kind is Kind.CATEGORY)
+        return f"of {shortened(list(column), 5)} is missing at {shortened(absent, 5)}; {remedy}"
+    words = _sites_where(column, lambda part: part.kind is Kind.CATEGORY)
     known = level_rows(part for part in column.values() if part.kind is Kind.CATEGORY)
-    # Yes and no are numbers at a site that has no third answer.
-    used = {site.name: column[site.name] for site in sites if site.summary.rows}
-    numbers = _sites(used, lambda part: part.kind is Kind.NUMBER and not any(at.key in known for at in part.levels))
+
+    def has_true_numbers(part: ColumnSummary) -> bool:
+        # A site with only yes and no reads them as 1 and 0. These match the levels of a site that also has "unknown".
+        return part.kind is Kind.NUMBER and not any(level.key in known for level in part.levels)
+
+    with_rows = {site.name: column[site.name] for site in sites if site.summary.rows}
+    numbers = _sites_where(with_rows, has_true_numbers)
     if words and numbers:
         remedy = f"code it alike with {RECODE}, list it in categorical, or {leave_out(design)}"
         return f"has words at {words} and numbers at {numbers}; {remedy}"
-    if design.drops_missing and (empty := _sites(column, lambda part: part.kind is Kind.EMPTY)):
+    if design.drops_missing and (empty := _sites_where(column, lambda part: part.kind is Kind.EMPTY)):
         return f"is empty at {empty}, so missing: Drop would leave no row there; use Fill, or {leave_out(design)}"
-    if {part.leak for part in column.values()} - {None} == {Leak.REPEATS}:
-        return f"gives the label away: it repeats it at {_sites(column, lambda part: part.leak)}; {leave_out(design)}"
+    leaks = {part.leak for part in column.values() if part.leak is not None}  # of the sites with enough rows to tell
+    if leaks == {Leak.REPEATS}:
+        repeating = _sites_where(column, lambda part: part.leak)
+        return f"gives the label away: it repeats it at {repeating}; {leave_out(design)}"
     return None
 
 
 def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
     name = _name(column)
     design = sites[0].summary.design
-    if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
+    if telling := _sites_where(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
         remedy = f"if it is not known before the outcome, {leave_out(design)}"
         yield f"{telling}: column {name} gives the label away; {remedy}"
     missing = sum(part.missing for part in column.values())
     rows = sum(site.summary.rows for site in sites)
-    fills = (
-        design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps and rules.has_many_gaps(missing, rows)
-    )
-    if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
+    fills_missing = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps
+    masked = _sites_where(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)
+    if masked and fills_missing and rules.has_many_gaps(missing, rows):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
-    if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
+    if rare := _sites_where(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
         if design.has_formula:
             yield f"{rare}: column {name} has values that are too rare to be named"
         else:
@@ -335,7 +368,8 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
 def _pooled(column: BySite) -> PooledColumn:
     parts = column.values()
     levels = level_rows(parts) if any(part.kind is Kind.CATEGORY for part in parts) else {}
-    return PooledColumn(sum(part.counted for part in parts), *spread(parts), dict(levels))
+    mean, deviation = spread(parts)
+    return PooledColumn(counted=sum(part.counted for part in parts), mean=mean, deviation=deviation, rows=dict(levels))
 
 
 def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]]:
@@ -363,26 +397,34 @@ def _flag_warnings(
         yield line
     elif Sign.MISSING_CODE not in flags:  # such a code moves mean and spread
         yield from _far_numbers(column, summary.design)
-    values = _values({site: part for site, part in column.items() if part.levels}, MIN_CELL)
-    yield from _warnings.differences(name, values, sites, len(flags.get("lacks", ())))
+    values = _describe_levels({site: part for site, part in column.items() if part.levels}, least=MIN_CELL)
+    yield from _warnings.differences(name, values, sites, lacking=len(flags.get("lacks", ())))
 
 
 def _far_numbers(column: BySite, design: Design) -> Iterator[str]:
     """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
-    samples = {site: Sample(part.counted, *spread([part])) for site, part in column.items()}
-    samples = {site: sample for site, sample in samples.items() if sample.deviation and sample.rows >= MIN_CELL}
+    samples = {}
+    for site, part in column.items():
+        mean, deviation = spread([part])
+        if deviation and part.counted >= MIN_CELL:
+            samples[site] = Sample(part.counted, mean, deviation)
     if len(samples) < 2 or rules.has_two_codes(_pooled(column)):
         return
     large = {site: sample for site, sample in samples.items() if sample.rows >= ENOUGH_ROWS}
-    other, usual = next(iter((large or samples).items()))
-    if len(large or samples) > 2:
-        rows, means, deviations = zip(*(large or samples).values(), strict=True)
+    references = large or samples
+    if len(references) > 2:
+        rows, means, deviations = zip(*references.values(), strict=True)
+        effective_rows = int(median(rows) * len(rows) / 2)  # a median is less precise than the mean of all rows
         other = "the median site"
-        usual = Sample(int(median(rows) * len(rows) / 2), median(means), median(deviations))
+        usual = Sample(effective_rows, median(means), median(deviations))
+    else:
+        other, usual = next(iter(references.items()))
     for site, here in samples.items():
         if not rules.is_far(here, usual, is_time=rules.has_sign(column[site], Sign.TIME)):
             continue
-        if design.has_formula or site not in large:  # in a study, the sums include numbers that few rows have
+        # A small site's figures could reveal a patient. So could a study's, whose sums include rare numbers.
+        hides_figures = design.has_formula or site not in large
+        if hides_figures:
             yield _warnings.far(site, _name(column))
         else:
             yield (

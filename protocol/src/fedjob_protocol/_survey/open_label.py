@@ -1,7 +1,10 @@
 """Decide whether a label has classes or values, for a model that takes both and a job that does not say.
 
-Each site applies the rule to its own labels, and the survey to those of all sites. More labels can only turn classes
+*Values* are numbers to predict, as in a regression. Each site applies the rule to its own labels. The *survey*, which
+compares the sites' summaries before round 1, applies it to the labels of all sites. More labels can only turn classes
 into values, so the result does not depend on how the rows are spread.
+
+A summary's ``label_guess`` says who has decided, ``Site`` or ``Survey``. It is ``None`` if the job or the model has.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -22,19 +25,24 @@ UNSTATED: Final = f"list its classes in data.parameters.classes, or to predict a
 
 def are_classes(numbers: Collection[float]) -> bool:
     """Return whether the different numbers of a label are taken for classes."""
-    return len(numbers) <= 2 or (len(numbers) <= MAX_CODES and all(number % 1 == 0 for number in numbers))
+    if len(numbers) <= 2:
+        return True
+    return len(numbers) <= MAX_CODES and all(number % 1 == 0 for number in numbers)
 
 
 def needs_values(sites: Sequence[SurveyedSite]) -> bool:
     """Return whether the survey has to tell sites that their few labels are values too."""
     summaries = [site.summary for site in sites]
     if any(summary.label_guess == "Survey" for summary in summaries):
-        return True
-    labels = [summary.label for summary in summaries if summary.design.outcome is Outcome.CLASSES]
-    reported = level_rows(labels)
-    if not labels or not all(summary.label_guess for summary in summaries) or not all(map(is_number, reported)):
+        return True  # the survey keeps its earlier decision
+    if not all(summary.label_guess for summary in summaries):
         return False
-    return len(labels) < len(summaries) or not are_classes([*map(float, reported)])
+    taken_as_classes = [summary.label for summary in summaries if summary.design.outcome is Outcome.CLASSES]
+    reported = level_rows(taken_as_classes)
+    if not taken_as_classes or not all(map(is_number, reported)):
+        return False
+    some_site_has_values = len(taken_as_classes) < len(summaries)
+    return some_site_has_values or not are_classes([float(key) for key in reported])
 
 
 def warnings(sites: Sequence[SurveyedSite]) -> Iterator[str]:

@@ -3,6 +3,9 @@
 The *preparation* says how every site encodes its rows: a pooled mean and scale for each number, and the union of the
 levels for each category. The operator calls `next_question` after each set of answers, and `pool` after the last.
 A further question is needed if a site has rare values that others may name, or drops rows for an unused column.
+
+A *part* is one site's summary of one column, and a *key* a normalised name. The *design* holds the settings that all
+sites share. *Raw* inputs, which trees take, are neither standardised nor filled.
 """
 
 import math
@@ -39,7 +42,7 @@ def next_question(sites: Sequence[SurveyedSite]) -> Question:
     for key, column in by_column(sites).items():
         if not is_left_out(column):
             used[key] = list(column.values())
-        elif any(part.kind not in UNUSABLE for part in column.values()):  # that site has to be told
+        elif any(part.kind not in UNUSABLE for part in column.values()):  # some site still uses it
             left_out.append(key)
     if sites:
         used[sites[0].summary.label.key] = [site.summary.label for site in sites]
@@ -62,41 +65,49 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
         preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
-        has_model = preparation.design.outcome is not Outcome.NONE and not preparation.design.data_set
-        used = {item.key for item in preparation.inputs}
-        flat = [item.key for item in preparation.features if item.key not in used]
-        if flat and has_model and not preparation.design.has_formula:
-            findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(flat, 20)}")
-        if not int(has_model) <= (inputs := len(preparation.terms)) <= MAX_INPUTS:
+        is_table = not preparation.design.data_set
+        needs_inputs = is_table and preparation.design.outcome is not Outcome.NONE
+        used = {feature.key for feature in preparation.inputs}
+        constant = [feature.key for feature in preparation.features if feature.key not in used]
+        if constant and needs_inputs and not preparation.design.has_formula:
+            findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(constant, 20)}")
+        inputs = len(preparation.terms)
+        fewest_inputs = 1 if needs_inputs else 0
+        if not fewest_inputs <= inputs <= MAX_INPUTS:
             remedy = "list columns with many values in ignore" if inputs else "see the columns that are left out"
             findings.errors.append(f"the columns give {inputs} inputs, a model takes 1 to {MAX_INPUTS}; {remedy}")
     survey = TableSurvey(
         sites=tuple(sites),
-        notes=_lines(findings.notes),
-        warnings=_lines(findings.warnings),
-        errors=_lines(findings.errors),
+        notes=_within_limits(findings.notes),
+        warnings=_within_limits(findings.warnings),
+        errors=_within_limits(findings.errors),
     )
     return survey, None if survey.errors else preparation
 
 
 def own_preparation(summary: SiteSummary, model: str | None) -> Preparation:
-    """Return the preparation that a site can expect before the survey. Its constant numbers may vary elsewhere."""
+    """Return the preparation that a site can expect before it knows the summaries of the others."""
     sites = [SurveyedSite(client=0, name="this site", summary=summary)]
     alone = _preparation(sites, [column for column in by_column(sites).values() if not is_left_out(column)], model)
+    # Empty levels mark a constant number. It may vary at other sites, so it counts as an input.
     features = tuple(Feature(key=feature.key) if feature.levels == () else feature for feature in alone.features)
     return alone.model_copy(update={"features": features})
 
 
-def _lines(texts: Sequence[str]) -> tuple[str, ...]:
-    rest = [f"and {len(texts) - MAX_NOTES + 1} more"] if len(texts) > MAX_NOTES else []
-    return tuple(text[:MAX_MESSAGE] for text in [*texts[: MAX_NOTES - len(rest)], *rest])
+def _within_limits(texts: Sequence[str]) -> tuple[str, ...]:
+    """Cut messages to the number and length that a survey can hold."""
+    if len(texts) > MAX_NOTES:
+        kept = texts[: MAX_NOTES - 1]
+        texts = [*kept, f"and {len(texts) - len(kept)} more"]
+    return tuple(text[:MAX_MESSAGE] for text in texts)
 
 
 def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model: str | None) -> Preparation:
     design = sites[0].summary.design
     outcomes = [site.summary.outcome for site in sites]
     is_raw = model_traits(model).takes_raw_inputs
-    features = tuple((_raw_feature if is_raw else _feature)(column, design) for column in columns)
+    feature_of = _raw_feature if is_raw else _feature
+    features = tuple(feature_of(column, design) for column in columns)
     if design.outcome is Outcome.NONE:
         return Preparation(design=design, features=features)
     if design.outcome is Outcome.VALUES:
@@ -112,23 +123,27 @@ def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model
             is_raw=is_raw,
         )
     counts = level_rows(outcomes)
-    is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
-    classes = (NO, YES) if is_yes_or_no else design.classes or in_order(counts)
-    if len(classes) == 2:  # the rows that a site does not tell have the other class
+    classes = design.classes or in_order(counts)
+    if design.positive is not None or design.outcome is Outcome.SURVIVAL:
+        classes = (NO, YES)
+    if len(classes) == 2:  # if a site names only one class, its remaining rows have the other
+        first, second = classes
         for site in sites:
-            if len(reported := site.summary.outcome.levels) == 1:
-                counts[classes[reported[0].key == classes[0]]] += max(site.summary.rows - reported[0].rows, 0)
+            if len(site.summary.outcome.levels) == 1:
+                (reported,) = site.summary.outcome.levels
+                other_class = second if reported.key == first else first
+                counts[other_class] += max(site.summary.rows - reported.rows, 0)
     return Preparation(
         design=design,
         features=features,
         classes=classes,
-        class_weights=_weights(design, classes, counts),
+        class_weights=_class_weights(design, classes, counts),
         is_raw=is_raw,
     )
 
 
-def _weights(design: Design, classes: Sequence[str], counts: Counter[str]) -> tuple[float, ...] | None:
-    if design.is_balanced:
+def _class_weights(design: Design, classes: Sequence[str], counts: Counter[str]) -> tuple[float, ...] | None:
+    if design.is_balanced:  # each class gets the same total weight
         return tuple(max(counts.total(), 1) / (len(classes) * max(counts[name], 1)) for name in classes)
     return tuple(design.class_weights.get(name, 1.0) for name in classes) if design.class_weights else None
 
@@ -147,14 +162,21 @@ def _feature(column: BySite, design: Design) -> Feature:
         counts = level_rows(parts)
         levels = in_order(counts)
         other = (OTHER,) if any(part.has_unknown for part in parts) else ()
-        first = sorted(levels, key=lambda level: level != design.reference.get(key))
-        feature = Feature(key=key, levels=(*first, *other), usual=max(levels, key=counts.__getitem__, default=None))
-        if len(first) != 2 or other or not all(counts.values()):
+        reference = design.reference.get(key)
+        reference_first = sorted(levels, key=lambda level: level != reference)
+        most_frequent = max(levels, key=lambda level: counts[level], default=None)
+        feature = Feature(key=key, levels=(*reference_first, *other), usual=most_frequent)
+        is_binary = len(levels) == 2 and not other and all(counts.values())
+        if not is_binary:
             return feature
-        # Two words must train as fast as the same column written as 0 and 1.
-        share = counts[first[1]] / counts.total()
+        # The indicator is standardised, so that two words train as fast as the same column written as 0 and 1.
+        _, indicated_level = reference_first
+        share = counts[indicated_level] / counts.total()
         return feature.model_copy(update={"mean": share, "scale": math.sqrt(share * (1 - share))})
     mean, scale = spread(parts)
-    if scale == 0 and design.outcome is not Outcome.NONE and not any(part.is_masked for part in parts):
-        return Feature(key=key, levels=())
-    return Feature(key=key, mean=mean, scale=scale or math.fabs(mean) or 1.0)
+    is_constant = scale == 0 and not any(part.is_masked for part in parts)  # a masked part hides a few other numbers
+    if is_constant and design.outcome is not Outcome.NONE:
+        return Feature(key=key, levels=())  # which gives no input
+    if scale == 0:  # values are divided by the scale
+        scale = math.fabs(mean) or 1.0
+    return Feature(key=key, mean=mean, scale=scale)

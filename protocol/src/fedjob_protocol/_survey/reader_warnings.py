@@ -15,6 +15,6 @@ def reader_warnings(summary: SiteSummary) -> list[str]:
 
 
 def unused_split(key: str) -> str:
-    """Return the warning about a column that seems to state a split."""
+    """Return the warning about a column that seems to divide the rows into training and test rows."""
     problem = f"column {key!r} seems to mark training and test rows, but the job may train on any row"
     return f"{problem}; name it in data.parameters.split"

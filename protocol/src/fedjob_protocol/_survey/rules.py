@@ -2,6 +2,10 @@
 
 The operator applies them to the summaries that sites send before round 1. Under secure aggregation, each site applies
 them to itself. A *part* is one site's summary of one column, and a *flag* is the name of a finding about it.
+A *sign* is a finding that the site has made in its rows, and *gaps* are missing values.
+
+A site reports no value that fewer than its own ``summary.min_cell`` patients have. `MIN_CELL`, the default of that
+limit, serves here as the fewest rows from which anything is concluded.
 
 A difference counts if it is both large and beyond chance, so that neither large nor small sites raise false alarms.
 """
@@ -30,6 +34,7 @@ from fedjob_protocol._tables.summary import (
 FAR_MEAN: Final = 2.0
 """Distance of a site's mean from the others', in the smaller of the two standard deviations."""
 FAR_SPREAD: Final = 3.0
+"""The ratio of two standard deviations above which they differ much."""
 OTHER_UNIT: Final = 1.8
 """If mean and spread both differ by this factor, the unit may differ: a kilogram has 2.2 pounds."""
 OTHER_TIME_UNIT: Final = 5.0
@@ -41,9 +46,11 @@ ENOUGH_ROWS: Final = 20
 FREQUENT: Final = 0.02
 """The share of all rows that a value needs before its absence counts, among more than four values."""
 MANY_GAPS: Final = 0.05
+"""The share of missing values from which filling them deserves a warning."""
 FEW_LEVELS: Final = 8
+"""With more levels, it is normal that a site lacks some."""
 CODINGS: Final = (*((low, low + steps) for steps in range(1, 6) for low in (0, 1)), (-1, 1))
-"""The values of `ColumnSummary.coding`."""
+"""The first and last code of the usual ways to number categories: (0, 1), (1, 2), (0, 2), ... (1, 6), and (-1, 1)."""
 
 
 class PooledColumn(NamedTuple):
@@ -77,31 +84,47 @@ def has_sign(part: ColumnSummary, sign: Sign) -> bool:
 
 def has_two_codes(total: PooledColumn) -> bool:
     """Return whether all numbers are 0 and 1, or 1 and 2. Their mean is then a share, which has no unit."""
+    # Numbers that are all a or b have the variance (mean - a) (b - mean).
     return any(math.isclose(total.deviation**2, (total.mean - low) * (low + 1 - total.mean)) for low in (0, 1))
 
 
 def is_far(here: Sample, others: Sample, share: float = 1.0, *, is_time: bool = False) -> bool:
-    """Return whether two samples differ by more than a share of the limits."""
-    small, large = sorted((here, others))
+    """Return whether two samples differ in unit, spread or mean, by more than ``share`` times the limits above.
+
+    Times of follow-up (``is_time``) differ between sites by design, so only their unit is compared.
+    """
+    small, large = sorted((here, others))  # by rows
     if small.rows < MIN_CELL or large.rows < 2 * MIN_CELL:
         return False
-    error = math.sqrt(1 / small.rows + 1 / large.rows)
+    error = math.sqrt(1 / small.rows + 1 / large.rows)  # of the difference of the means, in standard deviations
     by_chance = BEYOND_CHANCE * error * math.sqrt(1 + ENOUGH_ROWS / small.rows)  # few rows give heavy tails, as for t
-    wider = math.log(here.deviation) - math.log(others.deviation)
+    log_spread_ratio = math.log(here.deviation) - math.log(others.deviation)
+    # The coefficients of variation, deviation / mean, up to 100.
     variations = [sample.deviation / max(abs(sample.mean), sample.deviation / 100) for sample in (small, large)]
+
+    # Another unit multiplies both mean and spread, and keeps the sign.
     if here.mean * others.mean > 0:
-        larger = math.log(abs(here.mean)) - math.log(abs(others.mean))
-        unit = OTHER_TIME_UNIT if is_time else OTHER_UNIT if min(variations) < 1 else FAR_SPREAD
-        is_scaled = wider * larger > 0 and min(abs(wider), abs(larger)) > share * math.log(unit)
-        if is_scaled and abs(larger) > by_chance * max(variations):
+        log_mean_ratio = math.log(abs(here.mean)) - math.log(abs(others.mean))
+        if is_time:
+            factor = OTHER_TIME_UNIT
+        elif min(variations) < 1:
+            factor = OTHER_UNIT
+        else:  # the ratio of means that are small beside their spread says little
+            factor = FAR_SPREAD
+        have_same_direction = log_spread_ratio * log_mean_ratio > 0
+        are_both_large = min(abs(log_spread_ratio), abs(log_mean_ratio)) > share * math.log(factor)
+        if have_same_direction and are_both_large and abs(log_mean_ratio) > by_chance * max(variations):
             return True
     if is_time:
         return False
+
     # The spread of skewed numbers is uncertain. Their kurtosis is about that of a log-normal distribution.
     kurtosis = 3 + 16 * min(*variations, 3) ** 2
-    margin = math.sqrt(kurtosis - 1) * error  # two standard errors of `wider`
-    if small.rows >= 2 * MIN_CELL and abs(wider) > share * math.log(FAR_SPREAD) + margin:
+    margin = math.sqrt(kurtosis - 1) * error  # two standard errors of `log_spread_ratio`
+    if small.rows >= 2 * MIN_CELL and abs(log_spread_ratio) > share * math.log(FAR_SPREAD) + margin:
         return True
+
+    # Means are compared in the smaller standard deviation, taken at the upper end of its margin.
     narrow, wide = sorted((here.deviation, others.deviation))
     limit = share * FAR_MEAN * min(wide, narrow * math.exp(margin))
     return abs(here.mean - others.mean) > max(limit, by_chance * wide)
@@ -111,9 +134,9 @@ def _is_too_few(having_here: int, rows: int, having_anywhere: int, all_rows: int
     """Return whether a site has far fewer rows with a value than the others, by the G-test."""
     elsewhere = having_anywhere - having_here
     other_rows = all_rows - rows
-    if not (
-        0 <= having_here < rows and 0 < elsewhere <= other_rows and 4 * having_here * other_rows < elsewhere * rows
-    ):
+    are_counts_valid = 0 <= having_here < rows and 0 < elsewhere <= other_rows
+    is_four_times_rarer = 4 * having_here * other_rows < elsewhere * rows
+    if not are_counts_valid or not is_four_times_rarer:
         return False
 
     def likelihood(having: int, among: int) -> float:
@@ -129,18 +152,24 @@ def _frequent(pooled: Mapping[str, int]) -> set[str]:
 
 
 def lacking(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> set[str]:
-    """Return the frequent values that a site has too rarely to tell, although its size would let it."""
+    """Return the values that are frequent over all sites, but rarer at this site than its size explains."""
     reported = {level.key: level.rows for level in part.levels}
     rows = summary.rows - part.missing
-    all_rows = sum(pooled.values())
-    untold = rows - sum(reported.values())
-    most = min(untold, summary.min_cell - 1)
+    if rows < MIN_CELL:
+        return set()
+    unreported_rows = rows - sum(reported.values())
+    all_rows = sum(pooled.values()) + unreported_rows
+    most_hidden = min(unreported_rows, summary.min_cell - 1)  # an unreported value is taken to have this many rows
+    rare_here = (key for key in _frequent(pooled) if reported.get(key, 0) < summary.min_cell)
     return {
         key
-        for key in _frequent(pooled)
-        if reported.get(key, 0) < summary.min_cell
-        and rows >= MIN_CELL
-        and _is_too_few(reported.get(key, most), rows, pooled[key] + most, all_rows + untold)
+        for key in rare_here
+        if _is_too_few(
+            having_here=reported.get(key, most_hidden),
+            rows=rows,
+            having_anywhere=pooled[key] + most_hidden,
+            all_rows=all_rows,
+        )
     }
 
 
@@ -151,26 +180,39 @@ def column_flags(summary: SiteSummary, part: ColumnSummary, total: PooledColumn)
     if total.has_many_gaps and has_sign(part, Sign.FILLED):
         yield Sign.FILLED
     yield from (sign for sign in (Sign.MISSING_CODE, Sign.PER_UNIT) if has_sign(part, sign))
-    yield from _category_flags(summary, part, total.rows) if total.rows else _number_flags(part, total)
+    is_category = bool(total.rows)
+    if is_category:
+        yield from _category_flags(summary, part, total.rows)
+    else:
+        yield from _number_flags(part, total)
 
 
 def _number_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
     mean, deviation = spread([part])
     if deviation:
         yield "varies"
-    elif part.counted >= MIN_CELL and not part.is_masked and total.deviation and not has_sign(part, Sign.TIME):
+        return
+    has_one_number = part.counted >= MIN_CELL and not part.is_masked  # a masked part hides a few other numbers
+    if has_one_number and total.deviation and not has_sign(part, Sign.TIME):
         # By Cantelli's inequality, at most 1 / (1 + z²) of all rows have this number.
         z = min(abs(mean - total.mean) / total.deviation, LARGEST)
-        is_measured = part.counted >= ENOUGH_ROWS and mean not in range(-1, 10)
+        may_be_code = mean in range(-1, 10)  # many rows can share a code, but hardly a measurement
+        is_measured = part.counted >= ENOUGH_ROWS and not may_be_code
         if is_measured or _is_unlikely(1 / (1 + z * z), part.counted):
             yield "constant"
 
 
 def _is_unlikely(chance: float, times: int) -> bool:
+    """Return whether so many events in a row are less likely than a deviation of `BEYOND_CHANCE` standard errors."""
     return chance**times < math.erfc(BEYOND_CHANCE / math.sqrt(2))
 
 
 def _category_flags(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]) -> Iterator[str]:
+    """Yield the flags of a category, given the rows of each level over all sites.
+
+    ``lacks``: a frequent level is absent here. ``spelling``: the site also has levels that no other site has, which
+    may be its words for the absent ones. ``complete``: the site may have all frequent levels.
+    """
     reported = {level.key: level.rows for level in part.levels}
     all_rows = sum(pooled.values())
     rows = sum(reported.values())
@@ -179,22 +221,31 @@ def _category_flags(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[s
     if len(reported) > 1:
         yield "varies"
     elif not part.has_rare:
-        yield from ["constant"] * _is_unlikely(pooled.get(part.levels[0].key, 0) / all_rows, rows)
+        pooled_share = pooled.get(part.levels[0].key, 0) / all_rows
+        if _is_unlikely(pooled_share, times=rows):
+            yield "constant"
         return
     if lacking(summary, part, pooled):
-        yield from ["lacks"] * (len(pooled) <= FEW_LEVELS)
+        if len(pooled) <= FEW_LEVELS:
+            yield "lacks"
         least = max(MIN_CELL, FREQUENT * rows) if len(pooled) > 4 else MIN_CELL
         only_here = sum(count for key, count in reported.items() if count == pooled.get(key) and count >= least)
-        if _is_unlikely(rows / all_rows, only_here):
+        if _is_unlikely(rows / all_rows, times=only_here):
             yield "spelling"
-    elif rows >= ENOUGH_ROWS and (part.has_rare or _frequent(pooled) <= reported.keys()):
-        yield "complete"
+    elif rows >= ENOUGH_ROWS:
+        may_have_all = part.has_rare or _frequent(pooled) <= reported.keys()
+        if may_have_all:
+            yield "complete"
 
 
 def are_coded_differently(first: tuple[int, int], second: tuple[int, int]) -> bool:
     """Return whether two of `CODINGS` have as many codes, but other ones."""
-    steps = [1 if low < 0 else high - low for low, high in (first, second)]
-    return first != second and steps[0] == steps[1]
+    return first != second and _number_of_codes(first) == _number_of_codes(second)
+
+
+def _number_of_codes(coding: tuple[int, int]) -> int:
+    low, high = coding
+    return 2 if low < 0 else high - low + 1  # -1 and 1 have no 0 between them
 
 
 def negative_labels(label: ColumnSummary, design: Design) -> set[str]:

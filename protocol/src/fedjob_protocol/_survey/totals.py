@@ -1,5 +1,7 @@
 """A survey as one vector of sums, so that only the totals of all sites are known.
 
+The *survey* summarises the sites' columns before round 1. Under secure aggregation, each site sends its summary as this
+vector, whose entries have names such as ``column/'age'/missing``. Their common prefix is the column's *place*.
 Its layout follows from the *blank*: a summary with the columns and values that the manifest declares, and no figures.
 """
 
@@ -25,15 +27,19 @@ from fedjob_protocol.wire import MAX_MESSAGE
 ALL_SITES: Final = "all sites"
 COUNTS: Final = ("rows", "held_out", "without_label", "incomplete")
 UNREADABLE: Final = "unreadable"
-"""A further count, for pictures and texts."""
+"""A further count, for images and texts."""
 SUMS: Final = ("missing", "counted", "total", "squares")
 FLAGS: Final = ("is_masked", "unlisted", "unlisted_rare", *Leak)
-"""Numbers of sites: that mask a number; that have a common, or a rare value besides the declared ones; with a leak."""
+"""Entries that count sites: those that hide rare numbers; those with a common, or a rare, value besides the declared
+ones; and those at each degree to which the column gives the label away (`Leak`)."""
 _MAX_COUNT: Final = 1 << 53
 _PATIENT_ROWS: Final = "outcome/unlisted"
-"""No program reads this flag, so its higher bits carry `SiteSummary.patient_rows` in the released layout."""
+"""The entry for `SiteSummary.patient_rows`, the rows that a report takes for one patient.
+
+A new entry would change the layout that older clients have. So it uses the higher bits of a flag that nobody reads.
+"""
 _SITE_BITS: Final = 14
-"""Room for the number of sites that have one value of it."""
+"""The width of each counter of sites in that entry. Counter 0 is the flag; 1, 2, 3, ... are for 1, 2, 4, ... rows."""
 
 
 def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
@@ -48,7 +54,9 @@ def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
 
 def survey_layout(blank: SiteSummary) -> list[str]:
     """Return the entries of the vector in order."""
-    names: list[str] = [*COUNTS, *[UNREADABLE] * bool(blank.design.data_set)]
+    names: list[str] = list(COUNTS)
+    if blank.design.data_set:  # images or texts
+        names.append(UNREADABLE)
     for place, column in places(blank):
         names += [place + name for name in (*SUMS, *FLAGS)]
         names += [f"{place}{kind}/{level.key}" for level in column.levels for kind in ("rows", "rare")]
@@ -59,20 +67,22 @@ def with_patient_rows(figures: dict[str, int], patient_rows: int | None) -> dict
     """Return a site's vector with `SiteSummary.patient_rows`, in a form whose sum shows the largest one."""
     if not patient_rows:
         return figures
-    return figures | {_PATIENT_ROWS: 1 << _SITE_BITS * patient_rows.bit_length()}
+    counter = patient_rows.bit_length()  # patient_rows is a power of two
+    return figures | {_PATIENT_ROWS: 1 << (_SITE_BITS * counter)}
 
 
 def _patient_rows(totals: Mapping[str, int]) -> int | None:
-    digits = (totals[_PATIENT_ROWS].bit_length() - 1) // _SITE_BITS
-    return 1 << (digits - 1) if digits > 0 else None
+    """Return the largest value that a site has given to `with_patient_rows`."""
+    highest_counter = (totals[_PATIENT_ROWS].bit_length() - 1) // _SITE_BITS
+    return 1 << (highest_counter - 1) if highest_counter > 0 else None
 
 
 def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
     """Return the summary of all sites together. Pooling it gives what pooling their own summaries would."""
     label, outcome, *others = (_column(column, place, totals) for place, column in places(blank))
     time = None if blank.time is None else others.pop(0)
-    counts: dict[str, int | None] = {name: _count(totals[name]) for name in COUNTS}
-    counts[UNREADABLE] = _count(totals.get(UNREADABLE, 0)) or None
+    counts: dict[str, int | None] = {name: _clamped_count(totals[name]) for name in COUNTS}
+    counts[UNREADABLE] = _clamped_count(totals.get(UNREADABLE, 0)) or None
     counts["patient_rows"] = _patient_rows(totals)
     return blank.model_copy(
         update={**counts, "label": label, "outcome": outcome, "time": time, "columns": tuple(others)}
@@ -82,7 +92,7 @@ def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
 def pool_totals(
     blank: SiteSummary, totals: Mapping[str, int], model: str | None
 ) -> tuple[TableSurvey, Preparation | None]:
-    """Return survey and preparation as `fedjob_protocol._survey.pooling.pool` does, from the totals."""
+    """Return the survey with its findings and, unless it has errors, how all sites encode their rows."""
     site = SurveyedSite(client=0, name=ALL_SITES, summary=total_summary(blank, totals))
     survey, preparation = pool([site], model)
     unlisted = tuple(
@@ -98,7 +108,7 @@ def pool_totals(
 
 
 def without_figures(survey: TableSurvey) -> TableSurvey:
-    """Return a survey without the figures that its sites have taken from the manifest, which describe no data."""
+    """Return a survey without its columns' figures, which under differential privacy only repeat the manifest."""
 
     def bare(site: SurveyedSite) -> SurveyedSite:
         label = ColumnSummary(key=site.summary.label.key, name=site.summary.label.name, kind=site.summary.label.kind)
@@ -109,16 +119,19 @@ def without_figures(survey: TableSurvey) -> TableSurvey:
 
 
 def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> ColumnSummary:
-    rows = {level.key: _count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
+    """Fill a blank column with the totals of its entries."""
+    rows = {level.key: _clamped_count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
     rare = [key for key in rows if totals[f"{place}rare/{key}"]]
-    counted = _count(totals[f"{place}counted"])
+    counted = _clamped_count(totals[f"{place}counted"])
     has_others = bool(totals[f"{place}unlisted_rare"])
-    if blank.kind is Kind.NUMBER and sum(rows.values()) < counted:  # not only 0 and 1
+    if blank.kind is Kind.NUMBER and sum(rows.values()) < counted:  # numbers have levels only if all are 0 or 1
         rows = dict.fromkeys(rows, 0)
         rare = []
     leaks = {leak for leak in Leak if totals[place + leak]}
+    if len(leaks) > 1:  # the sites disagree, so take the middle degree, which only warns
+        leaks = {Leak.SEPARATES}
     fields = {
-        "missing": _count(totals[f"{place}missing"]),
+        "missing": _clamped_count(totals[f"{place}missing"]),
         "counted": counted,
         "total": totals[f"{place}total"],
         "squares": totals[f"{place}squares"],
@@ -128,11 +141,11 @@ def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> Colu
         ),
         "has_rare": bool(rare) or has_others,
         "has_unknown": has_others or any(not rows[key] for key in rare),
-        "leak": Leak.SEPARATES if len(leaks) > 1 else next(iter(leaks), None),
+        "leak": next(iter(leaks), None),
     }
     return blank.model_copy(update=fields)
 
 
-def _count(total: int) -> int:
+def _clamped_count(total: int) -> int:
     """Keep a total within its field, whatever a party has added."""
     return min(max(total, 0), _MAX_COUNT)

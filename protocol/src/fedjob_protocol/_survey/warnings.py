@@ -1,7 +1,10 @@
 """Word the warnings about sites whose tables differ, alike with and without secure aggregation.
 
-``sites`` is a list of names as text, or `SOME_SITE` if masks hide them. A *flag* is the name of a finding, such as
-``sparse``. Reports print these warnings, so they quote no rare value.
+``sites`` is a list of names as text, or `SOME_SITE` if secure aggregation hides them. Some functions take such a text
+for each *flag*, the name of a finding such as ``sparse``. The ``name`` of a column comes with its quotes. The *design*
+holds the settings that all sites share, and a *gap* is a missing value.
+
+Reports print these warnings, so they quote no rare value.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -30,7 +33,7 @@ def leave_out(design: Design) -> str:
 
 
 def own_faults(name: str, summary: SiteSummary, sites: Mapping[str, str]) -> Iterator[str]:
-    """Describe what sites see in a column by themselves, given the sites by flag. Here and below, names are quoted."""
+    """Describe the faults of a column that need no comparison between sites, given the sites by flag."""
     if "sparse" in sites:
         design = summary.design
         fills = design.outcome is not Outcome.NONE and not summary.keeps_gaps
@@ -41,28 +44,30 @@ def own_faults(name: str, summary: SiteSummary, sites: Mapping[str, str]) -> Ite
 
 
 def missing_code(sites: str, name: str) -> str:
-    """Describe `Sign.MISSING_CODE`."""
+    """Describe a number that seems to be a code for a missing value."""
     problem = "has a number such as 9, 999 or -99 far from all its others"
     return f"{sites}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
 
 
 def differences(name: str, values: str, sites: Mapping[str, str], lacking: int) -> Iterator[str]:
     """Describe how sites differ in a column, given its values, the sites by flag, and how many lack some value."""
-    if "varies" not in sites:  # it describes the sites, as their names do
+    if "varies" not in sites:  # a column that is constant at every site, such as its region, is meant to differ
         return
-    if "spelling" in sites or (lacking > 1 and "complete" not in sites):
+    no_site_has_all_values = lacking > 1 and "complete" not in sites
+    if "spelling" in sites or no_site_has_all_values:
         yield f"column {name} has {values}; if some mean the same, spell them alike with {RECODE}"
     if "constant" in sites:
         yield f"{sites['constant']}: column {name} is constant there; if its value stands for a gap, {_AS_GAP}"
 
 
 def other_codes(name: str, sites: Mapping[tuple[int, int], str]) -> str | None:
-    """Describe a column whose codes differ, given the sites by coding."""
-    listed = [
-        f"{low} {'to' if high - low > 1 and low >= 0 else 'and'} {high} at {sites[low, high]}"
-        for low, high in sorted(sites)
-        if any(are_coded_differently((low, high), other) for other in sites)
-    ]
+    """Describe a column whose codes differ, given the sites by their lowest and highest code."""
+    listed = []
+    for low, high in sorted(sites):
+        if any(are_coded_differently((low, high), other) for other in sites):
+            is_range = high - low > 1 and low >= 0  # -1 and 1 are two codes
+            codes = f"{low} to {high}" if is_range else f"{low} and {high}"
+            listed.append(f"{codes} at {sites[low, high]}")
     remedy = f"if they mean the same, map them with {RECODE}"
     return f"column {name} seems to have the codes {', but '.join(listed)}; {remedy}" if listed else None
 
@@ -91,16 +96,16 @@ def filled(flags: Mapping[str, Collection[str]]) -> Iterator[str]:
 
 
 def per_unit(flags: Mapping[str, Collection[str]], design: Design) -> Iterator[str]:
-    """Describe `Sign.PER_UNIT`, given the flags by column."""
+    """Describe the columns that get one slope although they may hold codes, given the flags by column."""
     if names := shortened([name for name, raised in flags.items() if Sign.PER_UNIT in raised], 20):
         remedy = "write factor() in the formula" if design.has_formula else "list them in data.parameters.categorical"
         yield f"fitted per unit, with only a few whole numbers: {names}; if these are codes of categories, {remedy}"
 
 
 def repeated(sites: str, names: Sequence[str], design: Design) -> str:
-    """Describe patients with several rows. Under masks, the names of their identifiers are not known."""
+    """Describe patients with several rows. ``names`` are the columns of their ids; none under secure aggregation."""
     column = f"column {shortened(names, 3)}" if names else "a column of identifiers"
-    if design.data_set:
+    if design.data_set:  # images or texts
         problem = f"{column} repeats, so a patient may be both trained on and held out, which makes metrics too good"
         return f"{sites}: {problem}; name it in data.parameters.group"
     problem = f"{column} repeats, so patients seem to have several rows, which count as independent"

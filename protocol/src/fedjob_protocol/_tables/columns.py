@@ -14,7 +14,7 @@ from fedjob_protocol._numerics.sums import centred
 from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Kind, SurveyedSite
 
 BySite: TypeAlias = Mapping[str, ColumnSummary]
-"""By the name of the site; a site that lacks the column is absent."""
+"""The parts of one column by the name of their site. A site that lacks the column is absent."""
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
 _NOISE: Final = 1e-18
 """A standard deviation below this comes from the rounding of the sums."""
@@ -22,7 +22,12 @@ _NOISE: Final = 1e-18
 
 def in_order(keys: Iterable[str]) -> tuple[str, ...]:
     """Sort numbers by value, then words by their characters."""
-    return tuple(sorted(keys, key=lambda key: (float(key) if _NUMBER.fullmatch(key) else math.inf, key)))
+
+    def rank(key: str) -> tuple[float, str]:
+        value = float(key) if _NUMBER.fullmatch(key) else math.inf
+        return value, key
+
+    return tuple(sorted(keys, key=rank))
 
 
 def by_column(sites: Sequence[SurveyedSite]) -> dict[str, BySite]:
@@ -41,7 +46,7 @@ def is_left_out(column: BySite) -> bool:
 
 
 def level_rows(parts: Iterable[ColumnSummary]) -> Counter[str]:
-    """Add up the rows of each value that was told."""
+    """Add up the rows of each level. A site does not report its rare levels, so their rows are not included."""
     counts = Counter[str]()
     for part in parts:
         counts.update({level.key: level.rows for level in part.levels})
@@ -49,10 +54,11 @@ def level_rows(parts: Iterable[ColumnSummary]) -> Counter[str]:
 
 
 def spread(parts: Collection[ColumnSummary], *, is_sample: bool = False) -> tuple[float, float]:
-    """Return the pooled mean and standard deviation, of a sample with n - 1; zeros if there are no numbers."""
+    """Return the pooled mean and standard deviation; zeros without numbers. ``is_sample`` divides by n - 1, not n."""
     count = sum(part.counted for part in parts)
     if not count:
         return 0.0, 0.0
-    mean, squares = centred(count, sum(part.total for part in parts), sum(part.squares for part in parts))
-    deviation = math.sqrt(squares / max(count - is_sample, 1))
+    mean, squared_deviations = centred(count, sum(part.total for part in parts), sum(part.squares for part in parts))
+    divisor = count - 1 if is_sample else count
+    deviation = math.sqrt(squared_deviations / max(divisor, 1))
     return mean, deviation if deviation > _NOISE else 0.0

@@ -1,6 +1,11 @@
-"""Match the columns of the data set ``csv`` by name. The names are in the job's status: a checkpoint has none."""
+"""Match the columns of the data set ``csv`` by name, since the files of clients may have them in different orders.
+
+The names are in the job's status: a checkpoint has none. A name may be replaced by its hash, so all comparisons are
+between hashes.
+"""
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from functools import lru_cache
 from hashlib import sha256
@@ -31,7 +36,7 @@ def _short(names: tuple[str, ...]) -> tuple[str, ...]:
 
 ColumnName: TypeAlias = Annotated[Name, AfterValidator(_literal)]
 Names: TypeAlias = Annotated[tuple[ColumnName, ...], Field(max_length=MAX_NAMES), AfterValidator(_short)]
-"""Keys of names in order, or their hashes."""
+"""The normalised names of columns in order, or their hashes."""
 
 
 class CsvColumns(Answer):
@@ -59,21 +64,28 @@ def hashed(name: str) -> str:
 
 def places_of(wanted: Sequence[str], names: Sequence[str]) -> list[int] | None:
     """Return the position of each wanted name; ``None`` unless there are some, and each occurs once."""
-    places: dict[str, int] = {}
-    for place, name in enumerate(map(hashed, names)):
-        places[name] = -1 if name in places else place
-    positions = [places.get(hashed(name), -1) for name in wanted]
-    return positions if positions and -1 not in positions and len(set(positions)) == len(positions) else None
+    hashes = [hashed(name) for name in names]
+    occurrences = Counter(hashes)
+    unique_places = {name: place for place, name in enumerate(hashes) if occurrences[name] == 1}
+    wanted_hashes = [hashed(name) for name in wanted]
+    has_duplicates = len(set(wanted_hashes)) < len(wanted_hashes)
+    if not wanted_hashes or has_duplicates or any(name not in unique_places for name in wanted_hashes):
+        return None
+    return [unique_places[name] for name in wanted_hashes]
 
 
 def only_in(names: Sequence[str], others: Sequence[str]) -> str:
-    """List the names that the others lack; a hash by its position."""
+    """List the names that the others lack. A hash means nothing to a user, so it appears as ``feature 3``."""
     known = set(map(hashed, others))
-    lacking = ((place, name) for place, name in enumerate(names, 1) if hashed(name) not in known)
-    return shortened([f"feature {place}" if name == hashed(name) else repr(name[:40]) for place, name in lacking], 5)
+    lacking = []
+    for place, name in enumerate(names, start=1):
+        if hashed(name) not in known:
+            lacking.append(f"feature {place}" if _HASH.fullmatch(name) else repr(name[:40]))
+    return shortened(lacking, 5)
 
 
 def are_matched(first: Sequence[str], second: Sequence[str]) -> bool:
     """Return whether two files have the same names, in any order."""
-    is_same = list(map(hashed, first)) == list(map(hashed, second))
-    return is_same or (len(first) == len(second) and places_of(first, second) is not None)
+    if list(map(hashed, first)) == list(map(hashed, second)):  # in the same order, names may even repeat
+        return True
+    return len(first) == len(second) and places_of(first, second) is not None

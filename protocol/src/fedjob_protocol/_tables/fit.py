@@ -1,4 +1,9 @@
-"""The state of an exact regression after a step of Newton's method, in the record of its round."""
+"""The state of an exact regression after a step of Newton's method, in the record of its round.
+
+The operator continues the job while the coefficients are *moving*. There is no result if columns are *collinear*, so
+that one follows from others, or if the outcomes are *separated*: some are predicted perfectly, and a coefficient grows
+without limit. A `Key` is the normalised name of a column or of a level.
+"""
 
 from enum import StrEnum
 from typing import Final

@@ -20,7 +20,8 @@ _ANSWERS: Final = {
 }
 _SHORT_ANSWERS: Final = {"y": YES, "j": YES, "si": YES, "t": YES, "n": NO, "f": NO}
 _PAIRS: Final = (("y", "n"), ("j", "n"), ("t", "f"), ("si", NO))
-_WHOLE: Final = re.compile(r"([-+]?[0-9]+)(\.0*)?")
+"""Yes and no, where one letter alone is ambiguous: ``f`` means false beside ``t``, but not beside ``m``."""
+_WHOLE: Final = re.compile(r"(?P<digits>[-+]?[0-9]+)(\.0*)?")
 _NUMBER: Final = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]+)?")
 
 
@@ -31,12 +32,13 @@ def spelling(text: str) -> str:
     text = " ".join(text.split())
     if len(text) <= MAX_KEY:
         return text
-    return f"{text[: MAX_KEY - 17]}~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    suffix = f"~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    return text[: MAX_KEY - len(suffix)] + suffix
 
 
 def folded(text: str) -> str:
     """Return a text without the differences of letter case, blanks and Unicode forms."""
-    while not text.isascii():  # each step can undo another
+    while not text.isascii():  # normalising can bring back capitals, as from ℃ to °C, so repeat until nothing changes
         visible = "".join(letter for letter in text if letter.isprintable() or letter.isspace())
         before = text
         text = unicodedata.normalize("NFKC", visible.casefold())
@@ -50,21 +52,25 @@ def name_key(cell: str | float) -> str:
     if isinstance(cell, bool):
         return "y" if cell else "no"
     key = folded(str(cell))
-    return whole[1] if (whole := _WHOLE.fullmatch(key)) else key
+    if whole := _WHOLE.fullmatch(key):
+        return whole["digits"]  # 2020.0 becomes 2020
+    return key
 
 
 def near_names(key: str, keys: Iterable[str]) -> list[str]:
     """Return the key that a misspelt one may stand for, if there is one."""
     keys = list(keys)
-    swapped = [other for other in keys if sorted(other) == sorted(key)]
-    return difflib.get_close_matches(key, keys, n=1, cutoff=0.75) or swapped[:1]
+    if similar := difflib.get_close_matches(key, keys, n=1, cutoff=0.75):
+        return similar
+    anagrams = [other for other in keys if sorted(other) == sorted(key)]  # difflib misses "aeg" for "age"
+    return anagrams[:1]
 
 
 def value_key(cell: str | float) -> str:
     """Return the key of a value: ``1``, ``1.0`` and ``Yes`` give ``1``."""
     key = folded(str(cell))
     if whole := _WHOLE.fullmatch(key):
-        return str(int(whole[1]))
+        return str(int(whole["digits"]))
     if _NUMBER.fullmatch(key) and math.isfinite(number := float(key)):
         return str(int(number)) if number.is_integer() and abs(number) < 1e22 else repr(number)
     return _ANSWERS.get(key, key)
@@ -78,13 +84,14 @@ def is_number(key: str) -> bool:
 def short_answers(keys: Collection[str]) -> dict[str, str]:
     """Return the meaning of letters such as y and n, if a column's keys show that they are answers."""
     for pair in _PAIRS:
-        others = {key for key in keys if len(key) <= 2} - {*pair, YES, NO, "u"}
-        if not others and all(key in keys for key in pair):
+        expected = {*pair, YES, NO, "u"}  # u for unknown
+        has_other_codes = any(len(key) <= 2 and key not in expected for key in keys)
+        if not has_other_codes and all(key in keys for key in pair):
             return {key: _SHORT_ANSWERS.get(key, key) for key in pair}
     return {}
 
 
 def key_among(key: str, known: Collection[str]) -> str:
-    """Return a key as it is among known ones: a single ``y`` does not show that it means yes, but they may."""
+    """Return the known key that a key stands for: ``y`` becomes ``1`` if ``1`` is known and ``y`` is not."""
     meaning = _SHORT_ANSWERS.get(key, key)
     return meaning if key not in known and meaning in known else key

@@ -11,7 +11,13 @@ from fedjob_protocol._tables.summary import ColumnSummary
 
 
 def rows_by_level(part: ColumnSummary, keys: Sequence[str], rows: int) -> list[int] | None:
-    """Return the rows of each level in ``keys``, or ``None`` if they do not follow. `OTHER` has all further levels."""
+    """Return the rows of each level, or ``None`` if they do not follow from the summary.
+
+    Args:
+        part: One site's summary of the column.
+        keys: The normalised names of the levels over all sites. `OTHER` stands for all levels that are not listed.
+        rows: The site's number of rows.
+    """
     reported = {level.key: level.rows for level in part.levels} | (part.rare_rows or {})
     counts = {key: reported.get(key, 0) for key in keys}
     if OTHER in counts:
@@ -19,7 +25,7 @@ def rows_by_level(part: ColumnSummary, keys: Sequence[str], rows: int) -> list[i
     unassigned = rows - part.missing - sum(counts.values())
     if unassigned:
         candidates = [key for key in keys if key not in reported]
-        if part.rare_rows is not None:  # the site has counted every level that has a name
+        if part.rare_rows is not None:  # the site has also counted its rare levels, so only OTHER can lack rows
             candidates = [key for key in candidates if key == OTHER]
         if len(candidates) != 1:
             return None

@@ -1,6 +1,10 @@
-"""The conversion of rows to examples. It is in the metadata of each checkpoint, so the digest covers it.
+"""The *preparation*: how every site converts the rows of its table to the inputs and outcomes of a model.
 
-It has only keys and pooled figures: the same rows give the same bytes, however their files were saved.
+A `Feature` is a column, and a `Term` is one input: the feature ``stage`` with the levels a, b and c has the terms
+``stage=b`` and ``stage=c``. A *gap* is a missing value, and the *design* holds the settings that all sites share.
+
+The preparation is in the metadata of each checkpoint, so the digest covers it. It has only pooled figures and *keys*,
+which are normalised names: the same rows give the same bytes, however their files were saved.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,7 +20,7 @@ from fedjob_protocol.wire import Answer, is_absent
 PREPARATION_KEY: Final = "fedjob.preparation"
 MAX_INPUTS: Final = 10_000
 OTHER: Final = "(Other)"
-"""The level of all values that are rare at every site. No key has a capital letter."""
+"""The level of all values that are rare at every site. No real level clashes with it, since keys are in lower case."""
 INTERCEPT: Final = "(intercept)"
 NOT_CATEGORICAL: Final = (
     "has numbers, not categories; list it in data.parameters.categorical, or its categories in privacy.columns"
@@ -85,7 +89,9 @@ class Preparation(Answer):
         Yes and no are read as the numbers 1 and 0. Only the sites can tell whether such a column has other numbers.
         """
         feature = self.feature(column)
-        if feature.levels is None and not (0 <= feature.mean <= 1 and feature.scale <= 1):
+        is_number = feature.levels is None
+        may_be_yes_or_no = 0 <= feature.mean <= 1 and feature.scale <= 1
+        if is_number and not may_be_yes_or_no:
             raise ValueError(f"column {column!r} {NOT_CATEGORICAL}")
         return feature.levels or (NO, YES)
 
@@ -102,11 +108,13 @@ class Preparation(Answer):
     @property
     def terms(self) -> list[Term]:
         """The inputs in order."""
-        return [
-            Term(feature, level)
-            for feature in self.inputs
-            for level in ((None,) if feature.levels is None or self.is_raw else feature.levels[1:])
-        ]
+        terms = []
+        for feature in self.inputs:
+            if feature.levels is None or self.is_raw:
+                terms.append(Term(feature, level=None))
+            else:
+                terms += [Term(feature, level) for level in feature.levels[1:]]  # the first is the reference
+        return terms
 
     @property
     def metadata(self) -> dict[str, str]:

@@ -1,6 +1,12 @@
 """All that a site tells about its table. It has no row, no minimum or maximum, and no value that few rows have.
 
+Before round 1, each site answers a `Question` with a `SiteSummary`. The operator compares them in the *survey*, and
+stores a `TableSurvey`.
+
 A *key* is a name or value without the differences of letter case, blanks and spelling; sites are compared by keys.
+A value is *common* at a site if ``min_cell`` patients have it, and otherwise *rare*. A *gap* is a missing value. A
+*member* is a client that another organisation runs, and a *study* is an analysis with a formula such as ``y ~ .``,
+whose *dot* stands for all other columns.
 """
 
 from enum import StrEnum
@@ -17,7 +23,7 @@ TABLE: Final = "table"
 IMAGES: Final = "images"
 TEXTS: Final = "texts"
 SURVEYED: Final = (TABLE, IMAGES, TEXTS)
-"""The data sets that have a survey. To it, pictures and texts are a table with a label and no inputs."""
+"""The data sets that have a survey. To it, images and texts are a table with a label and no inputs."""
 MIN_CELL: Final = 5
 """Patients who must have a value before it is told, unless a site's policy sets another number."""
 MAX_KEY: Final = 253

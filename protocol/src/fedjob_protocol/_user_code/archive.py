@@ -43,10 +43,13 @@ def unpack(archive: bytes, digest: str) -> dict[str, bytes]:
     try:
         with tarfile.open(fileobj=io.BytesIO(archive), mode="r:gz") as tar:
             for entry in (entry for entry in tar if not entry.isdir()):
-                is_inside = not {"", ".."} & set(entry.name.split("/"))
-                if not (is_inside and entry.isfile() and (content := tar.extractfile(entry))):
+                segments = entry.name.split("/")
+                is_inside = "" not in segments and ".." not in segments  # an absolute path begins with an empty one
+                content = tar.extractfile(entry) if is_inside and entry.isfile() else None
+                if content is None:
                     raise ValueError(f"{entry.name!r} is not a regular file inside the folder")
-                if (size := size + entry.size) > MAX_UNPACKED_BYTES:
+                size += entry.size
+                if size > MAX_UNPACKED_BYTES:
                     raise ValueError(f"it has more than {MAX_UNPACKED_BYTES} bytes")
                 files[entry.name] = content.read()
                 if len(files) > MAX_FILES:

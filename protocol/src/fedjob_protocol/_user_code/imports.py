@@ -31,33 +31,38 @@ class References:
     texts: set[str]
     """String constants, which may name files or modules."""
     computes_imports: bool
+    """Whether it may import by a name that is only known when it runs."""
 
 
 def references(source: bytes, path: str) -> References:
     """Parse the module at a path below the import folder; raise `SyntaxError` or `ValueError` if it is invalid."""
     tree = ast.parse(source, path)
     texts = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
-    imports = list(_imports(tree, path.split("/")[:-1], ImportCertainty.CERTAIN))
-    return References(imports, texts, b"import_module" in source or b"__import__" in source)
+    package = path.split("/")[:-1]
+    imports = list(_imports(tree, package, ImportCertainty.CERTAIN))
+    return References(imports, texts, computes_imports=b"import_module" in source or b"__import__" in source)
 
 
-def _imports(node: ast.AST, package: list[str], need: ImportCertainty) -> Iterator[tuple[str, ImportCertainty]]:
+def _imports(node: ast.AST, package: list[str], certainty: ImportCertainty) -> Iterator[tuple[str, ImportCertainty]]:
+    """Yield the imports within a node, given the certainty that the node itself runs."""
     children = list(ast.iter_child_nodes(node))
     match node:
-        case ast.expr():
+        case ast.expr():  # contains no statement
             return
         case ast.Import():
-            yield from ((alias.name, need) for alias in node.names)
+            yield from ((alias.name, certainty) for alias in node.names)
         case ast.ImportFrom() if node.level <= len(package):
+            # The level counts the dots: in the package a.b, `from ..c import d` gives a.c.d.
             base = package[: len(package) + 1 - node.level] if node.level else []
-            yield from ((".".join(filter(None, [*base, node.module, alias.name])), need) for alias in node.names)
+            module = [*base, node.module] if node.module else base
+            yield from ((".".join([*module, alias.name]), certainty) for alias in node.names)
         case ast.If() if ast.unparse(node.test) in {"TYPE_CHECKING", "typing.TYPE_CHECKING", "__name__ == '__main__'"}:
-            children = list(node.orelse)
+            children = list(node.orelse)  # an import of this module never runs the body
         case ast.Try() if node.handlers:
-            need = min(need, ImportCertainty.OPTIONAL)
-        case ast.stmt() if not isinstance(node, ast.ClassDef):
-            need = min(need, ImportCertainty.LIKELY)
+            certainty = min(certainty, ImportCertainty.OPTIONAL)
+        case ast.stmt() if not isinstance(node, ast.ClassDef):  # the body of a class always runs
+            certainty = min(certainty, ImportCertainty.LIKELY)
         case _:
             pass
     for child in children:
-        yield from _imports(child, package, need)
+        yield from _imports(child, package, certainty)

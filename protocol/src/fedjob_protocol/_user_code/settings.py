@@ -1,4 +1,7 @@
-"""The settings of a pod that gets code, and the Dockerfile for code that needs an image."""
+"""The settings of a pod that gets a user's code with its job, as an archive in a ConfigMap.
+
+Code that needs further libraries or large files has to be in an image instead, for which `dockerfile` gives the recipe.
+"""
 
 from collections.abc import Iterable
 from typing import Final
@@ -21,8 +24,12 @@ class ConfigWithCode(ClientConfig):
 
 
 def entry_modules(trainer: str, apps: Iterable[object]) -> list[str]:
-    """Return the user's modules that a trainer starts from; ``apps`` are the references to a Flower app's parts."""
-    references = apps if trainer.startswith(f"{FLOWER_PACKAGE}:") else [trainer]
+    """Return the user's modules that a trainer starts from, given references of the form ``module:name``.
+
+    The trainer of a Flower app is our adapter, so the user's modules are those of ``apps``, the app's parts.
+    """
+    is_flower_app = trainer.startswith(f"{FLOWER_PACKAGE}:")
+    references = apps if is_flower_app else [trainer]
     return [reference.partition(":")[0] for reference in references if isinstance(reference, str)]
 
 

@@ -10,6 +10,9 @@ A round calls the methods of `Algorithm` in this order:
 An algorithm is created anew for each attempt at a round, since anything that it kept in memory would differ after a
 crash. Channels and arrays may change from round to round. So one algorithm can run several analyses in turn, with its
 stage in ``state.notes``.
+
+A *channel* is one named value that every site sends. *Traits* are the facts that an algorithm declares about itself,
+such as whether it trains. The *survey* is the comparison of the sites' columns before round 1.
 """
 
 import inspect
@@ -159,6 +162,7 @@ def check_site_methods(algorithm: Algorithm) -> None:
             if not _overrides(algorithm, method):
                 raise ValueError(f"the algorithm has the trait has_queries, but no method {method}; add one")
     elif _overrides(algorithm, "queries") and inspect.isgeneratorfunction(type(algorithm).queries):
+        # Only a generator counts: a user's class may have an unrelated attribute of this name.
         raise ValueError("the method queries would never be called; declare the trait has_queries")
     if not traits.trains and not _overrides(algorithm, "contribute"):
         raise ValueError("the analysis has no method contribute; add one")

@@ -13,11 +13,11 @@ from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.wire import Answer, Lines, Name, ShortText
 
 MAX_RESULT_BYTES: Final = 512 << 10
-"""The limit for all results of one step as JSON. Records are sent whole to the operator and to standbys."""
+"""The limit for all results of one step as JSON. Records are sent whole to the operator and to standby aggregators."""
 
 
 def _plain(value: Any) -> Any:
-    """Convert a number of NumPy. JSON has no NaN or infinity, so such a cell is empty."""
+    """Convert a number of NumPy to one of Python. JSON has no NaN or infinity, so such a cell is empty."""
     if hasattr(value, "item"):
         value = value.item()
     if isinstance(value, float) and not math.isfinite(value):
@@ -38,8 +38,8 @@ class Table(Answer):
 
     @model_validator(mode="after")
     def _rectangular(self) -> Self:
-        if lengths := {len(row) for row in self.rows} - {len(self.columns)}:
-            raise ValueError(f"a row has {min(lengths)} cells, but there are {len(self.columns)} columns")
+        if wrong_lengths := {len(row) for row in self.rows} - {len(self.columns)}:
+            raise ValueError(f"a row has {min(wrong_lengths)} cells, but there are {len(self.columns)} columns")
         return self
 
 

@@ -8,8 +8,8 @@ place of a gradient with the opposite sign, so an optimizer adds it. With v_{-1}
 
 As in the paper, there is no bias correction. The three differ in v_t.
 
-With ``flowerArithmetic``, v_{-1} = 0, and FedAdam multiplies eta in round r = 1, 2, ... by sqrt(1 - beta_2^(r+1)) / (1
-- beta_1^(r+1)): Adam's bias correction, one step ahead.
+With ``flowerArithmetic``, which matches the library Flower, v_{-1} = 0. FedAdam then multiplies eta in round r (from 1)
+by Adam's bias correction, one step ahead: sqrt(1 - beta_2^(r+1)) / (1 - beta_1^(r+1)).
 
 Here x is the model and eta the server's learning rate. At each commit, the aggregator calls `advance` for m and v, and
 then `change`, on one flat slice of the model at a time.

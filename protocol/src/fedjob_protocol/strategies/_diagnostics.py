@@ -47,8 +47,9 @@ def changes_much(pooled: Effect, within: Effect) -> bool:
         return False
     pooled_error = pooled.standard_error or 0.0
     within_error = within.standard_error or 0.0
-    # Hausman's test: a variable that mostly differs between sites changes by chance alone. So does every variable of a
-    # randomised trial if the sites explain much of the outcome, which makes the error within them the smaller one.
+    # Hausman's test: the variance of a change by chance alone is the difference of the two variances. It is large for
+    # a variable that mostly differs between sites. If the sites explain much of the outcome, the error within them is
+    # the smaller one. Then every variable changes by chance, even in a randomised trial, so more evidence is needed.
     critical_value = 2 if within_error > pooled_error else 3.5
     error_of_change = abs(within_error**2 - pooled_error**2) ** 0.5
     limit: float = max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, critical_value * error_of_change)

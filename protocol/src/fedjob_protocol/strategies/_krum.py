@@ -2,7 +2,11 @@
 
 Blanchard et al., "Machine Learning with Adversaries: Byzantine Tolerant Gradient Descent", NeurIPS 2017. Distances are
 in float64; equal scores are ordered by the clients' indices. Updates are not weighted by examples, since a malicious
-client can claim any number of them. With ``flowerArithmetic``, Multi-Krum weights them, and may select all.
+client can claim any number of them. With ``flowerArithmetic``, Multi-Krum weights them and may select all, as the
+library Flower does.
+
+The aggregator calls `select` once in a round, and then `combine` for each slice of the selected updates, with an array
+of shape (updates, elements). A *byzantine* client may send anything.
 """
 
 from collections.abc import Sequence
@@ -89,7 +93,8 @@ def krum_scores(squared_distances: Floats, byzantine: int) -> Floats:
     """
     count = squared_distances.shape[0]
     others = squared_distances.copy()
-    np.fill_diagonal(others, np.inf)
-    nearest = np.sort(others, axis=1)[:, : count - byzantine - 2]
+    np.fill_diagonal(others, np.inf)  # an update is not its own neighbour
+    num_neighbours = count - byzantine - 2
+    nearest = np.sort(others, axis=1)[:, :num_neighbours]
     scores: Floats = nearest.sum(axis=1)
     return scores

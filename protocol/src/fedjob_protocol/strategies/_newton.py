@@ -10,6 +10,9 @@ score is 30 - 20 and the information is 40 / 4. The first step leads to 1, the n
 
 The *preparation* says how the tables' columns became standardised inputs. The p coefficients are those of these inputs,
 with the intercept last. Studies with a formula have their own loop, since released digests depend on this one.
+
+The *gain* of a step, ``score @ step``, is its squared length in standard errors. A coefficient has no estimate if its
+column is *aliased* (collinear: it follows from others), or *separates* (it predicts some outcomes perfectly).
 """
 
 from collections.abc import Mapping
@@ -55,6 +58,7 @@ CONVERGED: Final = 1e-16
 FLAT: Final = 1e-6
 """Below this squared length, steps of `LONG_STEP` that do not shrink mean that the maximum is at infinity."""
 LONG_STEP: Final = 0.1
+"""The change of a standardised coefficient from which a fit has not converged, however small the gain."""
 _REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
 _OVERDISPERSION: Final = (
     "the outcome varies more than the model assumes, so the intervals are too narrow; use --formula with --robust"
@@ -83,7 +87,7 @@ class Accepted(Message):
 
     coefficients: tuple[float, ...]
     loss: float
-    step: float
+    step: float  # the largest change of a coefficient in the step from here
 
 
 class Step(NamedTuple):
@@ -103,7 +107,7 @@ def sums_schema(parameters: int, preparation: Preparation) -> TensorSchema:
 
 
 def as_vector(params: Mapping[str, np.ndarray]) -> Floats:
-    """Return the coefficients of a regression's tensors."""
+    """Return the coefficients of a regression's tensors: the weights ``w``, then any intercept ``b``."""
     return np.concatenate([params[name] for name in ("w", "b") if name in params], dtype=np.float64)
 
 
@@ -170,13 +174,13 @@ class Newton(NewtonParameters, Analysis):
         if flat.any():
             # Collinear columns lack information from the start. Separating ones lose it as their coefficients grow.
             state = FitState.COLLINEAR if before is None else FitState.SEPARATED
-            return Step(at, before, Fit(state=state, message=_largest(flat, names, 1e-3)))
+            return Step(at, before, Fit(state=state, message=_names_of_largest(flat, names, share=1e-3)))
 
         change = np.linalg.solve(information, score).astype(np.float64)
         gain = float(score @ change)
         length = float(np.abs(change).max())
         keeps_moving = before is not None and length > max(LONG_STEP, before.step / 2)
-        fit = Fit(state=FitState.MOVING, message=_largest(change, names))
+        fit = Fit(state=FitState.MOVING, message=_names_of_largest(change, names))
         if gain < CONVERGED and length < LONG_STEP:
             covariance = np.linalg.inv(information).astype(np.float64)
             fit = _converged(at + change, covariance, sums, preparation)
@@ -201,17 +205,25 @@ def _names(preparation: Preparation) -> list[str]:
 
 def _halved(current: Floats, loss: float, before: Accepted | None, names: list[str]) -> Step | None:
     """Go half the way back if the last step has raised the loss by more than rounding; otherwise return ``None``."""
-    if before is None or not loss > before.loss + 1e-10 * (1 + abs(before.loss)):
+    if before is None:
+        return None
+    rounding = 1e-10 * (1 + abs(before.loss))
+    has_risen = loss > before.loss + rounding
+    if not has_risen:
         return None
     half = (current - before.coefficients) / 2
-    return Step(current - half, before, Fit(state=FitState.MOVING, message=_largest(half, names)))
+    return Step(current - half, before, Fit(state=FitState.MOVING, message=_names_of_largest(half, names)))
 
 
 def _basis(sums: Mapping[str, Floats], preparation: Preparation) -> dict[str, Floats]:
-    """Return the fields of a `Basis`. The intercept is taken first, so that it is never the aliased one."""
-    shift = len(sums["score"]) - len(preparation.terms)
-    directions, causes = basis_of(np.roll(sums["information"], shift, (0, 1)), int(sums["rows"]))
-    return {"directions": np.roll(directions, -shift, 0), "causes": np.roll(causes, -shift, 1)}
+    """Find the aliased coefficients. The intercept is rolled to the front for this, so that it is never one of them.
+
+    In ``directions``, of the shape ``(p, rank)``, their rows are zero. ``causes``, of the shape ``(aliased, p)``, has 1
+    for the coefficients from which each follows.
+    """
+    intercepts = len(sums["score"]) - len(preparation.terms)  # 0 or 1
+    directions, causes = basis_of(np.roll(sums["information"], intercepts, axis=(0, 1)), int(sums["rows"]))
+    return {"directions": np.roll(directions, -intercepts, axis=0), "causes": np.roll(causes, -intercepts, axis=1)}
 
 
 def _estimable_step(
@@ -224,18 +236,19 @@ def _estimable_step(
     """Take a step in the directions that the rows determine; return it with the arrays to keep for the next one."""
     names = _names(preparation)[: len(current)]
     loss = float(sums["loss"])
-    if not arrays and current.any():  # the basis is found at 0, where every row has the same weight
-        restart = Fit(state=FitState.MOVING, message=_largest(current, names))
-        return Step(np.zeros_like(current), None, restart), arrays
+    has_basis = bool(arrays)
+    if not has_basis and current.any():  # the basis is found at 0, where every row has the same weight
+        restart = Fit(state=FitState.MOVING, message=_names_of_largest(current, names))
+        return Step(coefficients=np.zeros_like(current), accepted=None, fit=restart), arrays
     if halved := _halved(current, loss, before, names):
         return halved, arrays
-    if not arrays:
+    if not has_basis:
         arrays = _basis(sums, preparation)
 
     directions = arrays["directions"]
     change, gain, covariance, flat = newton_step(directions, sums["score"], sums["information"])
     length = float(np.abs(change).max())
-    if gain < CONVERGED or has_stalled(gain, float(arrays.get("gain", np.inf))):
+    if gain < CONVERGED or has_stalled(gain, previous_gain=float(arrays.get("gain", np.inf))):
         unbounded = are_unbounded(directions, flat, _to_units(preparation, len(current)))
         reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
         reasons |= aliasing_reasons(names, directions, arrays["causes"])
@@ -243,7 +256,7 @@ def _estimable_step(
         estimable = tuple(estimate for position, estimate in enumerate(fit.estimates) if position not in reasons)
         fit = fit.model_copy(update={"estimates": estimable})
     else:
-        fit = Fit(state=FitState.MOVING, message=_largest(change, names))
+        fit = Fit(state=FitState.MOVING, message=_names_of_largest(change, names))
         change = capped(change, current)
     accepted = Accepted(coefficients=tuple(current), loss=loss, step=length)
     return Step(current + change, accepted, fit), {**arrays, "gain": gain}
@@ -252,7 +265,7 @@ def _estimable_step(
 def _penalised(fit: Fit, shares: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
     """Mark the coefficients that the penalty decides, given its share in the information about each."""
     basis = _basis(sums, preparation)
-    names = _names(preparation)[:-1]
+    names = [term.name for term in preparation.terms]
     is_aliased = ~basis["directions"].any(axis=1)
     is_cause = basis["causes"].any(axis=0)
     is_collinear = np.asarray(is_aliased | is_cause)[: len(names)]
@@ -281,13 +294,14 @@ def _flat_directions(information: Floats) -> Floats:
     """Return the share of each coefficient in the directions about which the rows say nothing."""
     diagonal = np.diagonal(information)
     is_known = diagonal > 1e-14 * max(diagonal.max(), 1.0)
+    # Scale the diagonal to 1, or to 0 where it is only rounding.
     scale = is_known / np.sqrt(np.where(is_known, diagonal, 1.0))
     eigenvalues, eigenvectors = np.linalg.eigh(information * np.outer(scale, scale))
     return np.asarray(np.linalg.norm(eigenvectors[:, eigenvalues < SINGULAR], axis=1))
 
 
-def _largest(sizes: Floats, names: list[str], share: float = 0.1) -> str:
-    """Name the inputs with the largest values first, and the intercept only if it is alone."""
+def _names_of_largest(sizes: Floats, names: list[str], share: float = 0.1) -> str:
+    """List the inputs with at least ``share`` of the largest size, largest first; the intercept only if it is alone."""
     sizes = np.abs(sizes)
     descending = np.argsort(-sizes.round(6), kind="stable")
     large = [names[position] for position in descending if sizes[position] >= share * sizes.max()]
@@ -308,16 +322,18 @@ def _to_units(preparation: Preparation, parameters: int) -> Floats:
 def _converged(coefficients: Floats, covariance: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
     """Return the finished fit. For a linear model, this scales ``covariance`` in place by the residual variance."""
     deviance = 2 * sums["loss"]
-    if "variance" in sums:  # weights are not counts of rows: White, Econometrica 50, 1982, theorem 3.2
+    if "variance" in sums:  # class weights need the sandwich estimator: White, Econometrica 50, 1982, theorem 3.2
         covariance = covariance @ sums["variance"] @ covariance
     residual_degrees = None
-    if preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion:
+    is_linear = preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion
+    if is_linear:
         effective_parameters = float(np.trace(covariance @ sums["information"]))  # fewer with a penalty
         residual_degrees = round(float(sums["rows"]) - effective_parameters)
         if residual_degrees < 1:
             return Fit(state=FitState.COLLINEAR, message="all of them, as there are no more rows than parameters")
         covariance *= deviance / residual_degrees
     warning = None
+    # The 10 extra degrees of freedom keep a small table from raising the warning by chance.
     if preparation.has_fixed_dispersion and deviance > OVERDISPERSED * (sums["rows"] - len(coefficients) + 10):
         warning = _OVERDISPERSION
     estimates = _estimates(coefficients, covariance, preparation)

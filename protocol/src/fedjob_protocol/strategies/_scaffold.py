@@ -60,6 +60,7 @@ class Scaffold(ScaffoldParameters, Algorithm):
     def update(self, state: State, totals: Totals) -> State:
         weights = _weights(state, totals)
         previous_total = state.arrays.get("total", 0)
+        # A client that has not taken part yet counts with the mean weight of those that have.
         clients_per_known = max(totals.num_clients / np.count_nonzero(weights), 1)
         total = weights.sum() * clients_per_known
         round_weight = sum(totals.weights.values())
@@ -67,7 +68,8 @@ class Scaffold(ScaffoldParameters, Algorithm):
         model = {}
         arrays = {"weights": weights, "total": total}
         for name, control in _control(state).items():
-            rate = 1.0 if name in state.statistics else self.server_learning_rate
+            is_learned = name not in state.statistics  # the means of BatchNorm, for example, are only averaged
+            rate = self.server_learning_rate if is_learned else 1.0
             model[name] = state.model[name] + rate * totals[UPDATE][name]
             # The weighted sum of all c_i, plus this round's changes to it, over the weight of all clients.
             arrays[f"control/{name}"] = np.float32(

@@ -23,13 +23,13 @@ from fedjob_protocol.wire import Message, Number
 FAR: Final = 2.0
 """An outlier is this many times as far from the result as the median update."""
 ROUNDING: Final = 1e-9
-"""Tolerance when a share of n is rounded up."""
+"""Tolerance when a share of n is rounded up: in floating point, 0.28 * 25 is a little more than 7."""
 
 
 class TrimmedMeanParameters(Message):
     """``strategy.parameters`` of TrimmedMean."""
 
-    # One half is included: an API server considers an integer, such as 0, more than a fraction that is excluded.
+    # Not lt=0.5: with an exclusive maximum that is a fraction, Kubernetes' API server refuses the integer 0.
     trim_fraction: Annotated[Number, Field(ge=0, le=0.5)] = 0.2
     """Share of the values to leave out at each end; one half leaves the median (TrimmedMean)."""
     flower_arithmetic: FlowerArithmetic = False

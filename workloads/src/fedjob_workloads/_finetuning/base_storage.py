@@ -10,7 +10,7 @@ from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.types import Document, as_object
 
 HOME_SIZE: Final = "32Gi"
-"""Limit of the emptyDir with the hub's cache. It reserves nothing, and holds 15 billion weights of 16 bits."""
+"""Limit of the emptyDir with Hugging Face's downloads. It reserves nothing, and holds 15 billion weights of 16 bits."""
 MEMORY: Final = "1Gi"
 """Request of a client: the libraries and a small base. Templates raise it for larger ones."""
 
@@ -33,9 +33,12 @@ def _with_more_memory(resources: Document) -> Document:
     """Raise the request to `MEMORY`, unless an administrator has removed the request or set a lower limit."""
     requests = as_object(resources.get("requests"))
     limits = as_object(resources.get("limits"))
-    request = bytes_of(requests.get("memory")) or math.inf
+    request = bytes_of(requests.get("memory"))
+    if not request:
+        return resources
     limit = bytes_of(limits.get("memory")) or math.inf
-    needed = bytes_of(MEMORY) or 0
+    needed = bytes_of(MEMORY)
+    assert needed is not None
     if request < needed <= limit:
         return {**resources, "requests": {**requests, "memory": MEMORY}}
     return resources

@@ -1,4 +1,7 @@
-"""Check by a site's offer in the catalogue that it allows a base, before a draft downloads that pretrained model."""
+"""Check that a site allows a *base*, a pretrained model, before ``fedjob init`` downloads it to draft a job.
+
+The site's *offer* is what it publishes to its federation: its data sets and rules, including the bases that it allows.
+"""
 
 from collections.abc import Iterator
 

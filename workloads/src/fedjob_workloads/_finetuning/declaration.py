@@ -2,6 +2,7 @@
 
 ``make generate`` copies them into the protocol's table of built-ins, from which every program validates a manifest.
 Each model names its trainer only as text, so importing this module needs no PyTorch.
+*Traits* are the facts about a model by which programs decide, and the *hub* is that of Hugging Face.
 """
 
 from typing import Annotated, ClassVar

@@ -1,4 +1,4 @@
-"""The part ``draft`` of fine-tuning: the command line's questions about such a job, before it starts.
+"""Answer the command line's questions about a fine-tuning job, before it starts.
 
 `DRAFT` takes every ``fedjob init`` with ``--base``, for images or texts on this machine or in a federation. The *base*
 is the pretrained model: a folder, or a name on the model hub. For any manifest, `DRAFT` also checks that the clients
@@ -52,11 +52,13 @@ class FineTuningDrafting(Drafting):
     @override
     def missing_here(self, job: FederatedJob, folder: Path) -> list[Problem]:
         spec = job.spec
-        if _has_custom_trainer(spec) or all(group.external for group in spec.client_groups):
+        runs_only_elsewhere = all(group.external for group in spec.client_groups)
+        if _has_custom_trainer(spec) or runs_only_elsewhere:
             return []
         problems = []
         base = _base_of(spec)
-        if base.startswith((".", "/")) and not (folder / base).is_dir():
+        is_path = base.startswith((".", "/"))
+        if is_path and not (folder / base).is_dir():
             problems.append(Problem("spec.model.parameters.base", f"there is no folder {folder / base}"))
         if find_spec("transformers") is None:
             remedy = "install fedjob with the extra `pretrained`"
@@ -69,6 +71,7 @@ class FineTuningDrafting(Drafting):
             return []
         base = _base_of(job.spec)
         is_folder = base.startswith((".", "~", "/")) or (folder / base).is_dir()
+        # Another site's machine, a custom image or a pod template's volume may have the folder.
         all_may_have_it = all(group.external or group.image or group.template for group in job.spec.client_groups)
         if not is_folder or all_may_have_it:
             return []

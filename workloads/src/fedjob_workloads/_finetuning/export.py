@@ -1,8 +1,9 @@
 """Write a fine-tuned model as a folder for transformers, for `fedjob model pull --format pretrained`.
 
-A checkpoint may lack the frozen base and always lacks the processor. A child process adds them, since that needs
-PyTorch. This module checks the request, adds the model card, and replaces an earlier folder whole or not at all. It
-never replaces a file that it has not written.
+A checkpoint may lack the frozen weights of the *base*, the pretrained model. It always lacks the *processor*, the
+base's tokenizer or image processor. A child process adds them, since that needs PyTorch. This module checks the
+request, adds the model card, and replaces an earlier folder whole or not at all. It never replaces a file that it has
+not written.
 """
 
 import json
@@ -42,7 +43,9 @@ def write_pretrained(
     force: bool,
     is_own: bool = False,
 ) -> None:
-    """Write the folder beside its place, and then rename it. ``is_own``: the model has a client's personal layers.
+    """Fill a temporary folder beside the target, and then rename it.
+
+    ``is_own`` means that the checkpoint is one client's, and so includes the layers that stayed at that client.
 
     Raises:
         FedjobError: If the job has fine-tuned no base, the base is not available, or the folder has other files.
@@ -61,7 +64,7 @@ def write_pretrained(
             _add_card(fresh, card)
             _check_folder(folder, force=force)  # minutes may have passed
             _swap(fresh, target, earlier=Path(scratch, "old"))
-    if window := card.get("window"):
+    if window := card.get("window"):  # the stored values that become black and white, as for CT images
         observer().notify(
             "warning: transformers does not apply this model's window; read pictures with more than 8 bits with "
             f"fedjob_client.data.picture_files.read_picture(path, window={window})"
@@ -75,7 +78,8 @@ class FineTuningExport(WorkloadExport):
 
     @override
     def suggested_folder(self, job: FederatedJob) -> SuggestedFolder | None:
-        if job_traits(job).data_set is None:  # some group has a custom trainer
+        has_custom_trainer = job_traits(job).data_set is None
+        if has_custom_trainer:
             return None
         return SuggestedFolder(PRETRAINED, "tuned")
 
@@ -129,7 +133,7 @@ def _pulled_entries(folder: Path) -> set[str]:
 
 def _export(job: FederatedJob, checkpoint: Path, digest: str, folder: Path, classes: Sequence[str]) -> None:
     config = server_config(job, digest=digest, model_file=str(checkpoint)).model_copy(update={"device": Device.CPU})
-    done = run_module(
+    process = run_module(
         "fedjob_workloads._finetuning.programs.export",
         str(folder),
         folder=manifest_folder(job),
@@ -137,8 +141,8 @@ def _export(job: FederatedJob, checkpoint: Path, digest: str, folder: Path, clas
         text=json.dumps({"config": dump(config), "classes": classes}),
         seconds=BASE_SECONDS,
     )
-    if done.returncode:
-        raise ProgramError(done.stderr)
+    if process.returncode:
+        raise ProgramError(process.stderr)
 
 
 def _swap(fresh: Path, target: Path, earlier: Path) -> None:

@@ -1,8 +1,10 @@
 """A site's rules for fine-tuning: which pretrained model a job may load, from where, and with which sizes.
 
 The pretrained model is the job's *base*. A policy lists the allowed ones in ``bases``, each with an optional revision
-and an optional folder that holds the site's own copy. Sites and the coordinator's forecast load this part; it
-downloads and opens nothing.
+and an optional folder that holds the site's own copy. ``terms`` are the site's settings, in which ``terms.bases`` maps
+each entry to that folder or to ``None``. An *objection* is a reason to refuse the job.
+
+A site applies these rules, and the coordinator uses them to foresee a refusal. They download and open nothing.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -50,13 +52,15 @@ class FineTuningPolicy(WorkloadPolicy):
             yield settings
             return
         yield from _memory_objections(settings.model_dump(by_alias=True), terms.limits)
-        if terms.bases[entry] is not None and model.parameters.get("digest") is None:
+        has_local_copy = terms.bases[entry] is not None
+        if has_local_copy and model.parameters.get("digest") is None:
             name, _ = split_base(entry)
             problem = f"the site has its own copy of {name}, which only a digest can verify"
             yield Objection(f"bases: {problem}; set model.parameters.digest, as fedjob init does")
 
     @override
     def site_model(self, job: ClientConfig, terms: SiteTerms) -> ModelConfig:
+        """Return the model as this site loads it: at the policy's revision, and from the site's copy if it has one."""
         entry = _matching_entry(job.model, terms)
         assert entry is not None
         parameters = dict(job.model.parameters)

@@ -55,18 +55,18 @@ class FineTuningPredict(WorkloadPredict):
     def predictions(self, model: ReceivedModel, path: Path, parameters: Mapping[str, Any]) -> Predictions:
         if not path.exists():
             raise DataError(f"there is no file or folder {path}")
-        loaded = load_job(model.serving, Settings())
-        trainer = loaded.table
+        loaded = load_job(model.serving, Settings())  # as a model server would
+        trainer = loaded.table  # named after tables, but images and texts have the same kind of trainer
         if trainer is None or loaded.model is None or loaded.model.preparation is None:
             raise ModelError(f"{model.serving.model_file} does not list its classes; ask the coordinator for the model")
-        preparation = loaded.model.preparation
+        preparation = loaded.model.preparation  # the classes, and the settings with which the sites read their files
         if model.serving.data.name == IMAGES:
             inputs = _images(path, parameters, preparation.design.window)
         else:
             inputs = _texts(path, parameters)
         trainer.prepare(preparation)  # only after the inputs are checked, since this may download the base
         answer = predict_examples(trainer, loaded.model.params, inputs.examples)
-        return prediction_table(answer, {}, inputs.first_column), inputs.notes
+        return prediction_table(answer, names={}, leading=inputs.first_column), inputs.notes
 
 
 def _texts(path: Path, parameters: Mapping[str, Any]) -> _NewExamples:
@@ -74,13 +74,14 @@ def _texts(path: Path, parameters: Mapping[str, Any]) -> _NewExamples:
     from fedjob_client._datasets.media.text_forms import COMPANIONS  # noqa: PLC0415
 
     named_columns = {name_key(parameters[role]) for role in TEXT_COLUMNS if parameters.get(role) is not None}
-    if named_columns:  # as in training, a policy that names its columns offers no others
+    # The reader adds columns such as `tools` by itself. As in training, it must not if the policy names its columns.
+    if named_columns:
         ignored: list[str] = list(parameters.get("ignore") or ())
         ignored += [key for key in COMPANIONS if key not in named_columns]
         parameters = {**parameters, "ignore": ignored}
     texts = read_texts(path, parameters)
     row_numbers = [str(row + 1) for row in range(len(texts))]
-    return _NewExamples(texts, {"row": row_numbers}, [])
+    return _NewExamples(texts, first_column={"row": row_numbers}, notes=[])
 
 
 def _images(path: Path, parameters: Mapping[str, Any], window: tuple[float, float] | None) -> _NewExamples:
@@ -96,7 +97,8 @@ def _images(path: Path, parameters: Mapping[str, Any], window: tuple[float, floa
             raise DataError(f"{path} has no pictures; name a picture, or a folder with some")
         if len(files) < len(all_files):
             notes.append(f"files that are left out, since they are no pictures: {len(all_files) - len(files)}")
-    max_pixels = set_parameters(parameters).get("maxPixels")
+    stated_parameters = set_parameters(parameters)
+    max_pixels = stated_parameters.get("maxPixels")
     limit = {"max_pixels": max_pixels} if max_pixels else {}
 
     def read(row: int) -> Any:

@@ -1,7 +1,7 @@
 """Add the base and the training settings of a fine-tuned model to its report.
 
-The *base* is the pretrained model that the job starts from. The tables of classes and the metrics by round come from
-the engine, since custom trainers on images or texts have them too. The operator and the command line load `REPORT`.
+The *base* is the pretrained model that the job starts from. The tables of classes and the metrics by round are in the
+common report, since custom trainers on images or texts have them too. The operator and the command line load `REPORT`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -30,6 +30,7 @@ class FineTuningReport(WorkloadReport):
 
     @override
     def completed(self, report: Report, results: JobResults) -> Report:
+        """Add the title, the base, the settings and the paragraph on methods to the common report."""
         parameters = pretrained_settings(results.job)
         if parameters is None:  # some group has a custom trainer
             return super().completed(report, results)
@@ -67,10 +68,11 @@ class FineTuningReport(WorkloadReport):
 
 
 def _base_name(base: str) -> str:
-    """Return a name on the hub as it is, but of a folder only the last part: the sites get the report, too."""
-    is_folder = base.startswith((".", "~", "/")) or base.count("/") > 1
+    """Return a name on the hub as it is. Of a folder, return only the last part, since the sites get the report too."""
+    is_folder = base.startswith((".", "~", "/")) or base.count("/") > 1  # a name on the hub is OWNER/MODEL
     if is_folder:
-        return base.rstrip("/").rpartition("/")[2]
+        _, _, name = base.rstrip("/").rpartition("/")
+        return name
     return base
 
 
@@ -89,7 +91,8 @@ def _flattened(fields: Mapping[str, Any], parents: tuple[str, ...] = ()) -> Iter
     """
     for name, value in fields.items():
         implied_name = "parameters" if isinstance(value, Mapping) else "name"
-        path = parents if parents and name == implied_name else (*parents, name)
+        is_implied = bool(parents) and name == implied_name
+        path = parents if is_implied else (*parents, name)
         if isinstance(value, Mapping):
             yield from _flattened(value, path)
         elif isinstance(value, list):

@@ -1,7 +1,8 @@
 """The operator's rules for the spec and the pods of a job that fine-tunes a pretrained model.
 
 Each such model reads one data set, ``images`` or ``texts``. The operator and the command line ask `RULES` when they
-validate a manifest and build pods. The data of external groups are not checked: each site's policy says what they are.
+validate a manifest and build pods. An *external* group has clients that other sites run. Its data are not checked,
+since each site's policy says what they are.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -41,7 +42,7 @@ class FineTuningRules(Rules):
 
     @override
     def setting_problems(self, spec: FederatedJobSpec, /) -> Iterable[Problem]:
-        return dict.fromkeys(_label_problems(spec))  # groups that share spec.data have the same problem
+        return dict.fromkeys(_label_problems(spec))  # without the duplicates from groups that share spec.data
 
     @override
     def client_pod(self, pod_spec: Document, /) -> Document:
@@ -49,6 +50,7 @@ class FineTuningRules(Rules):
 
     @override
     def modules_after_torch(self, spec: FederatedJobSpec, /) -> list[str]:
+        """Return the libraries that are worth importing ahead of time, once PyTorch is loaded."""
         modules = ["transformers.modeling_utils"]
         if built_in_model(spec).data_set == IMAGES:
             modules.append("timm")
@@ -62,7 +64,8 @@ RULES: Final = FineTuningRules()
 
 def pretrained_settings(job: FederatedJob) -> PretrainedParameters | None:
     """Return ``model.parameters`` if all clients of the job fine-tune a base with a built-in model."""
-    if job_traits(job).data_set is None:
+    is_built_in_pretrained = job_traits(job).data_set is not None
+    if not is_built_in_pretrained:
         return None
     settings = MODELS[job.spec.model.name].model_validate(job.spec.model.parameters)
     assert isinstance(settings, PretrainedParameters)

@@ -1,7 +1,8 @@
 """Write a site's own fine-tuned model as a folder for transformers, for `fedjob-client export --format pretrained`.
 
 Its *own* model is the job's final one with the layers that stayed at the site, or the one that it has trained alone.
-The checkpoint may lack the frozen base, which is loaded from where the site's policy says.
+The checkpoint may lack the frozen weights of the pretrained model, which are loaded from where the site's policy says.
+The *agent* is the site's long-running program in a federation. Its folder has the policy and the results of jobs.
 """
 
 import tempfile
@@ -24,27 +25,30 @@ def _write_pretrained(folder: AgentFolder, job: str, path: Path, *, is_alone: bo
     """Write a new folder. Even ``force`` replaces none, since it may have other files."""
     received = received_by_site(folder, job)
     config = received.config
-    if config.trainer or not model_traits(config.model.name).data_set:
+    is_pretrained = bool(model_traits(config.model.name).data_set)
+    if config.trainer or not is_pretrained:
         raise SettingsError(f"job {config.job_name} has no built-in pretrained model; omit --format")
     if path.exists():
         raise SettingsError(f"{path} exists; name a new folder")
-    identity, blocks = received.own_model(is_alone=is_alone)
-    # A member without an agent has stored the job with its policy already applied.
-    policy = folder.policy() if folder.enrolment_file.exists() else None
-    _write_folder(received, blocks, path.resolve(), policy)
+    identity, checkpoint_blocks = received.own_model(is_alone=is_alone)
+    has_agent = folder.enrolment_file.exists()
+    policy = folder.policy() if has_agent else None  # otherwise the job was stored with the policy already applied
+    _write_folder(received, checkpoint_blocks, path.resolve(), policy)
     return [f"The {identity.title} is in {path}."]
 
 
-def _write_folder(received: Received, blocks: Iterable[memoryview], target: Path, policy: SitePolicy | None) -> None:
+def _write_folder(
+    received: Received, checkpoint_blocks: Iterable[memoryview], target: Path, policy: SitePolicy | None
+) -> None:
     """Fill a folder beside the target and then rename it, so that a failure leaves nothing."""
     target.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=f".{target.name[:100]}-", dir=target.parent) as scratch:
         checkpoint = Path(scratch, "model.safetensors")
-        write_durably(checkpoint, blocks)
-        preparation = read_model_file(str(checkpoint), None).preparation
-        keys = preparation.classes if preparation else ()
-        names = received.class_names
-        classes = tuple(str(names.get(key, key)) for key in keys)
+        write_durably(checkpoint, checkpoint_blocks)
+        preparation = read_model_file(str(checkpoint), digest=None).preparation
+        normalised_classes = preparation.classes if preparation else ()
+        spellings = received.class_names
+        classes = tuple(str(spellings.get(name, name)) for name in normalised_classes)
         fresh = Path(scratch, "new")
         fresh.mkdir(mode=0o700)
         export(ExportRequest(config=received.serving(checkpoint, policy), classes=classes), fresh)

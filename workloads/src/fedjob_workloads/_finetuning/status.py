@@ -17,9 +17,9 @@ from fedjob_protocol.aggregator_api import RoundRecord
 STORED_MODELS: Final = 4
 """The aggregator stores the newest, the previous and the best model, and one that is being written."""
 GUESSING_LOSS: Final = 0.97
-"""A model that guesses among k classes has at least this share of the loss log(k). So may an overconfident one."""
+"""Guessing among k classes gives the loss log(k). A model with less than this share of it has learned something."""
 GUESSING_ACCURACY: Final = 0.15
-"""A model that guesses among k classes also has an accuracy of at most 1/k plus this margin."""
+"""So has a model whose accuracy exceeds 1/k by this margin. Its loss may be high from overconfidence alone."""
 
 
 class FineTuningStatus(StatusRules):
@@ -50,7 +50,8 @@ def _truncated_texts(record: RoundRecord) -> str | None:
 def _small_volume(job: FederatedJob, record: RoundRecord) -> str | None:
     storage = job.spec.aggregator.storage
     is_local_run = job.status.images is None
-    if is_local_run or storage.claim_name or storage.continue_from:  # the spec does not tell the volume's size
+    has_existing_volume = bool(storage.claim_name or storage.continue_from)
+    if is_local_run or has_existing_volume:  # the spec does not tell the volume's size
         return None
     needed_bytes = STORED_MODELS * record.model_bytes
     volume_bytes = bytes_of(storage.size) or math.inf
@@ -69,7 +70,7 @@ def _guessing_classifier(job: FederatedJob, record: RoundRecord) -> str | None:
     metrics = record.metrics or {}
     if not classes or "loss" not in metrics or "accuracy" not in metrics:
         return None
-    if record.round != job.spec.rounds:  # a warning stays, and a classifier may begin slowly
+    if record.round != job.spec.rounds:  # a classifier may begin slowly, and an early warning would never be removed
         return None
     has_low_loss = metrics["loss"] < GUESSING_LOSS * math.log(classes)
     beats_chance = metrics["accuracy"] > 1 / classes + GUESSING_ACCURACY

@@ -28,7 +28,7 @@ _FLOAT32_BYTES: Final = 4
 
 
 class FineTuningTrainerPart(TrainerPart):
-    """The part ``trainer`` of fine-tuning."""
+    """Answers the client program's questions about a fine-tuning job."""
 
     has_costly_factory = True
 
@@ -41,7 +41,7 @@ class FineTuningTrainerPart(TrainerPart):
         )
         libraries.require(libraries.TRAINING, f"model {name}")
         base = bases.verified(settings)
-        bases.check_fit(name, model_traits(name).data_set, base)
+        bases.check_fit(name, model_traits(name).data_set, base)  # a model for texts needs a tokenizer, for example
         base_bytes = _FLOAT32_BYTES * base.num_weights
         sends_whole_base = config.role is Role.TRAINER and settings.lora is None
         if sends_whole_base and base_bytes > config.max_model_bytes:
@@ -49,7 +49,8 @@ class FineTuningTrainerPart(TrainerPart):
                 f"model {name}: the base has {base_bytes} bytes in float32, more than {config.max_model_bytes}; "
                 "use lora, or raise spec.model.maxBytes and a site's limits.maxModelBytes"
             )
-        trainer_class = resolve_name(implementation(name).trainer)
+        declaration = implementation(name)
+        trainer_class = resolve_name(declaration.trainer)
         return partial(trainer_class, base=base, settings=settings)
 
     @override
@@ -63,7 +64,8 @@ def _check_job(config: ClientConfig) -> None:
     """Raise `SettingsError` if the job's data, algorithm or privacy does not fit a pretrained model."""
     name = config.model.name
     data_set = model_traits(name).data_set
-    if config.role is not Role.SERVER and config.data.name != data_set:
+    reads_data = config.role is not Role.SERVER  # a model server only predicts
+    if reads_data and config.data.name != data_set:
         raise SettingsError(f"model {name}: needs the data set {data_set}, not {config.data.name}; use another model")
     if not config.traits.trains:
         raise SettingsError(f"model {name}: {config.site_algorithm.name} does not train it; use FedAvg")

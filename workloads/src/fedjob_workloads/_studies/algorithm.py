@@ -6,6 +6,9 @@ the totals. The first round is the *census* of rows and levels. After it, each *
 
 The whole state is the tasks' *memories*, in ``state.arrays``. Their entries and their sums carry the name of the task:
 the sum ``score`` of the task ``model`` travels as ``model.score``.
+
+A site's *frame* has the rows that are analysed. The *selection* is the formula with its columns, in which the *dot* of
+``y ~ .`` has been expanded. The *plan* gives the sections the results of the census and of the tasks so far.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -60,7 +63,7 @@ class Study(StudyParameters, Analysis):
     @override
     @_as_algorithm_errors()
     def ask(self, state: State) -> Mapping[str, Channel]:
-        if not state.arrays:
+        if _is_census(state):
             return prefixed(CENSUS, self._census(state).ask())
         return _joined({task.name: task.sums for task in self._open_tasks(state)})
 
@@ -68,10 +71,12 @@ class Study(StudyParameters, Analysis):
     @_as_algorithm_errors()
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
         frame = cast("FramedRows", site.table).frame
-        if differing := sorted(frame.selection.surveyed ^ self._selection(state).surveyed):
+        columns_here = frame.selection.surveyed
+        common_columns = self._selection(state).surveyed
+        if differing := sorted(columns_here ^ common_columns):
             problem = f"only some sites can use {shortened(differing, 5)}, which the dot stands for"
             raise AlgorithmError(f"{problem}; list that in data.parameters.ignore")
-        if not state.arrays:
+        if _is_census(state):
             return prefixed(CENSUS, self._census(state).contribute(frame))
         return _joined({task.name: task.contribute(frame) for task in self._open_tasks(state)})
 
@@ -80,7 +85,7 @@ class Study(StudyParameters, Analysis):
     def update(self, state: State, totals: Totals) -> State:
         memories = _by_task(state.arrays)
         totals_by_task = _by_task(totals.values)
-        if not state.arrays:
+        if _is_census(state):
             memories[CENSUS] = self._census(state).update(totals_by_task[CENSUS], totals.weights)
         else:
             for name, task, memory, _ in self._open_tasks(state):
@@ -117,7 +122,7 @@ class Study(StudyParameters, Analysis):
     def _open_tasks(self, state: State) -> Iterator[_OpenTask]:
         """Yield the tasks of this round. Those that an upload has no room for wait for a later one."""
         sections = self._sections(state)
-        plan = sections[0].plan
+        plan = sections[0].plan  # which all sections share
         tasks: dict[str, Task] = {}
         for section in sections:
             tasks.update(section.tasks())  # two sections may need the same task
@@ -129,9 +134,14 @@ class Study(StudyParameters, Analysis):
             memory = plan.memory(name)
             sums = task.ask(memory)
             size = sum(int(np.prod(channel.shape)) for channel in sums.values())
-            if upload_size == 0 or upload_size + size <= MAX_EXACT:
+            is_first = upload_size == 0  # it never waits, or the study could not advance
+            if is_first or upload_size + size <= MAX_EXACT:
                 upload_size += size
                 yield _OpenTask(name, task, memory, sums)
+
+
+def _is_census(state: State) -> bool:
+    return not state.arrays
 
 
 def _joined(by_task: Mapping[str, Memory]) -> dict[str, Any]:

@@ -1,8 +1,12 @@
-"""The part ``draft`` of studies: the command line's questions about a job with a formula, before it starts.
+"""Answer the command line's questions about a *study*, a job with a model formula, before it starts.
 
 `DRAFT` takes every ``fedjob init`` with ``--formula``, for files on this machine or for a federation's catalogue of
 offered columns. It also adds to the checks of any study's manifest. A study's *selection* has the columns that its
 formula, its subset and its Table 1 read, each by its *key*: the name without differences of spelling.
+
+A *rehearsal* reads the files as the job would. It has the *survey*, each site's summary of its columns, and the
+*census*, the count of rows in a study's first round. ``request.study`` has the options of a study, and is empty for
+other jobs.
 """
 
 import shlex
@@ -74,6 +78,7 @@ class StudyDrafting(Drafting):
 
     @override
     def missing_column_remedy(self, config: ClientConfig, used: set[str], key: str) -> str | None:
+        """Say how a site offers a missing column, if that is the one in ``cluster()``."""
         cluster = _study_at_site(config).selection(used).formula.cluster
         if cluster is None or cluster.kind != "Column" or key not in cluster.columns:
             return None

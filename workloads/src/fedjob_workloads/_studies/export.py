@@ -39,9 +39,12 @@ class StudyExport(WorkloadExport):
         title = f"result: {report.title}"
         if not report.coefficients:
             return [title]
-        # The intercept is printed only if there is nothing else. Its exponential is no ratio.
-        terms = report.terms or report.coefficients
-        ratio = report.ratio if report.terms else None
+        if report.terms:  # the coefficients without the intercept
+            terms = report.terms
+            ratio = report.ratio  # the name of an exponentiated coefficient, such as odds ratio
+        else:  # there is only the intercept, whose exponential is no ratio
+            terms = report.coefficients
+            ratio = None
         header = ("term", f"{ratio or 'coefficient'} (95 % CI)", "p")
         rows = [(term.term, effect_text(term, ratio), p_text(term.p)) for term in terms]
         table = [line.replace("\N{MINUS SIGN}", "-") for line in aligned([header, *rows])]

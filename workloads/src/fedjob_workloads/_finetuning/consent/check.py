@@ -24,7 +24,7 @@ def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path
     libraries.require(libraries.TRAINING, f"model {config.model.name}")
     if config.privacy and config.privacy.differential:
         check_settings(config, config.privacy.differential.unit)
-    trainer = surveyed_examples(site, config, state)
+    trainer = surveyed_examples(site, config, state)  # reads the examples, but creates no model
     return [
         *_base_lines(site, config.model),
         "sent of the base model: a hash of its digest",
@@ -33,12 +33,14 @@ def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path
 
 
 def _base_lines(site: SitePolicy, model: ModelConfig) -> Iterator[str]:
-    """Describe the model. In a permitted job, the folder of a local copy has replaced the name of the base."""
+    """Describe the model. If the site has a copy of the base, its policy has already put that folder into ``base``."""
     local_copy = next((base for base in site.bases if base.folder == model.parameters["base"]), None)
     if local_copy is None:
         yield from tuning_in_words(model)
         yield "The base was not downloaded, so it is not verified."
         return
-    verified(cast("PretrainedParameters", MODELS[model.name].model_validate(model.parameters)))
-    yield from tuning_in_words(ModelConfig(name=model.name, parameters={**model.parameters, "base": local_copy.name}))
+    settings = cast("PretrainedParameters", MODELS[model.name].model_validate(model.parameters))
+    verified(settings)  # raises if the files have another digest
+    as_requested = ModelConfig(name=model.name, parameters={**model.parameters, "base": local_copy.name})
+    yield from tuning_in_words(as_requested)
     yield f"The folder {local_copy.folder} has that digest."

@@ -1,6 +1,7 @@
 """Describe a job that fine-tunes a pretrained model, its *base*, to the people at a site.
 
-The consent screen, ``fedjob-client check``, the audit log and the manual take their words from here.
+The consent screen, ``fedjob-client check``, the audit log and the manual take their words from here. `OUTPUTS` lists
+what such a job sends besides the messages of any training. *Masked* means hidden in a sum by secure aggregation.
 """
 
 from collections.abc import Iterator

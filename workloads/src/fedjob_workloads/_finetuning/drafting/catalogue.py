@@ -1,8 +1,9 @@
 """Draft a job that fine-tunes a pretrained model, the *base*, on the images or texts of a federation's sites.
 
 This serves ``fedjob init --federation --base`` and `Federation.job`. No example can be read, so model and classes
-follow from the sites' *offers*. An offer also lists the bases that its site allows, which is checked before any
-download. *Notes* explain each choice to the user.
+follow from the sites' *offers*, the descriptions of their data that together form the federation's *catalogue*. An
+offer also lists the bases that its site allows, which is checked before any download. To *pin* a base is to write its
+revision and digest into the manifest. *Notes* explain each choice to the user.
 """
 
 from collections.abc import Mapping
@@ -55,7 +56,8 @@ def draft_fine_tuning(request: OfferedExamplesRequest, source: CatalogueSource) 
     warnings = _check_outputs(comparison, data_sets)
     if is_secure(comparison.job.spec):
         notes += set_secure_weighting(document["spec"], comparison)
-    warnings += CatalogueComparison(check_document(document), source.offers).check(is_draft=True)
+    final_comparison = CatalogueComparison(check_document(document), source.offers)  # with any new weighting
+    warnings += final_comparison.check(is_draft=True)
     return FederationDraft(document, (*notes, *group.notes, *comparison.notes()), tuple(warnings))
 
 
@@ -82,9 +84,11 @@ def _pin_allowed_base(
     model: str, request: OfferedExamplesRequest, offers: Mapping[str, SiteOffer]
 ) -> tuple[dict[str, Any], list[str]]:
     """Pin a base that the sites allow, by default at their revision; return the spec's fields for it, and notes."""
-    reference, _, folder = request.base.partition("=")
+    reference, _, folder = request.base.partition("=")  # NAME[@REVISION][=FOLDER]
     name, revision = split_base(reference)
-    refusals = [(site, refusal) for site, offer in offers.items() for refusal in base_refusals(offer, name, None)]
+    refusals = [
+        (site, refusal) for site, offer in offers.items() for refusal in base_refusals(offer, name, revision=None)
+    ]
     if refusals:
         hint = f"; for a folder, write {option('--base')} NAME=FOLDER" if Path(reference).is_dir() else ""
         raise UsageError("\n".join(line + hint for line in finding_lines(refusals)))
@@ -97,11 +101,14 @@ def _pin_allowed_base(
         base = name
     spec, notes = pinned_spec(model, base, Path.cwd(), lora=request.lora)
     parameters = spec["model"]["parameters"]
-    if "revision" not in parameters:  # it was a folder, whose path means nothing at a site
+    is_from_folder = "revision" not in parameters
+    if is_from_folder:  # its path means nothing at a site
         parameters["base"] = name
         if revision:
             parameters["revision"] = revision
-        notes[0] = f"the base is pinned to the digest of the files in {folder or name}, which each site verifies"
+        pin_note = f"the base is pinned to the digest of the files in {folder or name}, which each site verifies"
+        _, *other_notes = notes
+        notes = [pin_note, *other_notes]
     return spec, notes
 
 
@@ -116,6 +123,7 @@ def _listed_revision(name: str, offers: Mapping[str, SiteOffer]) -> str | None:
 
 
 def _all_classes(data_sets: Mapping[str, OfferedDataSet]) -> list[str]:
+    """Merge the sites' classes in the same way as the values of a table's column."""
     label = {site: OfferedColumn(name="label", categories=data.classes) for site, data in data_sets.items()}
     return all_values(label)
 

@@ -2,7 +2,8 @@
 
 This serves ``fedjob init --images`` and ``--texts``, `Job.from_images` and `Job.from_texts`. A *rehearsal* reads the
 examples as the job would. If it finds a column that marks held-out examples or identifies patients, the manifest gets
-that setting and is rehearsed again. *Notes* explain each choice to the user.
+that setting and is rehearsed again. Its *survey* has each site's summary, and the mismatches between them. To *pin* the
+base is to write its revision and digest into the manifest. *Notes* explain each choice to the user.
 """
 
 from copy import deepcopy
@@ -34,7 +35,7 @@ def draft_fine_tuning(request: ExamplesRequest) -> Draft:
         FedjobError: If the request is contradictory, or the base or the examples cannot be used.
     """
     _check_request(request)
-    check_objects(path for path in request.paths if isinstance(path, str))
+    check_objects(path for path in request.paths if isinstance(path, str))  # strings are the URLs of object stores
     document, notes = _first_document(request)
     spec = check_document(document).spec
     if problems := list(builtin_problems(spec)):
@@ -45,7 +46,8 @@ def draft_fine_tuning(request: ExamplesRequest) -> Draft:
     if split_notes := _declare_splits(document["spec"], rehearsal.survey):
         notes += split_notes
         rehearsal = _rehearse(document, request.folder)
-    if not is_overridden("group", request.overrides) and not differential(privacy, PrivacyUnit.RECORD):
+    user_has_set_patients = is_overridden("group", request.overrides)  # data.parameters.group names their column
+    if not user_has_set_patients and not differential(privacy, PrivacyUnit.RECORD):
         document, rehearsal, patient_notes = _with_patients(document, rehearsal, request.folder)
         notes += patient_notes
     if privacy and not rehearsal.survey.errors:
@@ -97,7 +99,7 @@ def _declare_splits(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
     """Write the columns that mark held-out examples into a spec, and return a note on each."""
     sites = sorted(survey.sites, key=lambda site: site.client)
     columns = [site.summary.split_column for site in sites]
-    if len(set(columns)) > 1:
+    if len(set(columns)) > 1:  # the sites differ, so each column goes into the group of its client
         sections = [group for group in spec["clientGroups"] for _ in range(group.get("replicas", 1))]
     else:
         sections = [spec]
@@ -111,7 +113,10 @@ def _declare_splits(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
 def _with_patients(
     document: dict[str, Any], rehearsal: Rehearsal, folder: Path
 ) -> tuple[dict[str, Any], Rehearsal, list[str]]:
-    """Return a manifest that names the column of the patient, its rehearsal and a note; unless the job then fails."""
+    """Return a manifest that names the column of the patients' ids, its rehearsal and a note.
+
+    Manifest and rehearsal stay as they are if no site seems to have such a column, or if the job would fail with it.
+    """
     columns = {site: roles["group"] for site, roles in rehearsal.proposals.items() if "group" in roles}
     if not columns:
         return document, rehearsal, []
@@ -119,7 +124,8 @@ def _with_patients(
     proposed = deepcopy(document)
     spec = proposed["spec"]
     sites = [site for site in spec["clientGroups"] if site["name"] in columns]
-    if len(names) == 1 and len(sites) == len(spec["clientGroups"]):
+    is_same_at_all_sites = len(names) == 1 and len(sites) == len(spec["clientGroups"])
+    if is_same_at_all_sites:
         _data_parameters(spec)["group"] = names[0]
     else:
         for site in sites:

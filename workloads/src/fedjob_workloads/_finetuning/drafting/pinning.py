@@ -36,7 +36,10 @@ def chosen_model(data: str, *, has_label: bool) -> tuple[str, str]:
 
 
 def pinned_spec(model: str, base: str, folder: Path, *, lora: bool) -> tuple[dict[str, Any], list[str]]:
-    """Return the fields of a spec in ``folder`` that follow from the base, and notes; the first is about the pin."""
+    """Return the fields of a spec that follow from the base, and two notes: on the pin, and on the size of updates.
+
+    ``folder`` is that of the manifest, to which the path of a local base is relative.
+    """
     spec, weights = _pin_in_child_process(model, base, lora=lora)
     parameters = spec["model"]["parameters"]
     if revision := parameters.get("revision"):
@@ -68,7 +71,8 @@ def _pin_in_child_process(model: str, base: str, *, lora: bool) -> tuple[dict[st
     process = run_module(PROGRAM, *arguments, folder=Path(), task=f"fetching {base}", seconds=BASE_SECONDS)
     if process.returncode:
         message = process.stderr
-        if model == LANGUAGE_MODEL and model in message:
+        names_model = model in message  # the base does not suit it, perhaps because the user meant a classifier
+        if model == LANGUAGE_MODEL and names_model:
             message += f". To classify texts, add {option('--label')}"
         raise UsageError(message)
     answer = json.loads(process.stdout)
@@ -78,16 +82,20 @@ def _pin_in_child_process(model: str, base: str, *, lora: bool) -> tuple[dict[st
 def _relative_base(base: Path, folder: Path) -> str:
     """Return the path from ``folder`` to a base, with a leading dot that tells it from a name on the hub."""
     relative = Path(os.path.relpath(base.resolve(), folder)).as_posix()
-    if relative.startswith(".") and "/" in relative:
+    looks_like_path = relative.startswith(".") and "/" in relative  # such as ../bert
+    if looks_like_path:
         return relative
     return f"./{relative}"
 
 
 def _size_aggregator(spec: dict[str, Any], update_bytes: int) -> None:
-    if 2 * update_bytes > DEFAULT_MAX_MODEL_BYTES:
-        spec["model"]["maxBytes"] = 2 * update_bytes
+    """Set the aggregator's storage in a spec, and raise the limit on the model's size if it is tight."""
+    generous_limit = 2 * update_bytes
+    if generous_limit > DEFAULT_MAX_MODEL_BYTES:
+        spec["model"]["maxBytes"] = generous_limit
     stored_bytes = STORED_MODELS * update_bytes
-    if "strategy" in spec:  # it keeps a momentum with each model
+    stores_momentum = "strategy" in spec  # the only strategy that is drafted is FedAvgM
+    if stores_momentum:
         stored_bytes *= 2
     gibibytes = max(math.ceil(stored_bytes / 2**30), 1)
     spec["aggregator"] = {"storage": {"size": f"{gibibytes}Gi"}}

@@ -19,7 +19,7 @@ def draft(model: str, base: str, *, lora: bool) -> dict[str, Any]:
     """Return fields of the spec, and the number of the base's weights; ``base`` may end in ``@REVISION``."""
     libraries.require(libraries.TRAINING, "fine-tuning")
     if is_folder(base):
-        pinned = pin(base, None)
+        pinned = pin(base, revision=None)
     else:
         name, _, revision = base.partition("@")
         pinned = pin(name, revision or None)
@@ -28,9 +28,10 @@ def draft(model: str, base: str, *, lora: bool) -> dict[str, Any]:
 
 def main() -> None:
     """Run the program."""
+    model, base, *options = sys.argv[1:]
     try:
-        with redirect_stdout(sys.stderr):
-            answer = draft(sys.argv[1], sys.argv[2], lora="lora" in sys.argv[3:])
+        with redirect_stdout(sys.stderr):  # a library's output must not mix with the JSON
+            answer = draft(model, base, lora="lora" in options)
     except ClientError as error:
         sys.exit(str(error))
     json.dump(answer, sys.stdout)

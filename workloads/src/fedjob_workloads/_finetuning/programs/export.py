@@ -24,13 +24,13 @@ class ExportRequest(Message):
 
 
 def export(request: ExportRequest, folder: Path) -> None:
-    """Write the model of ``modelFile``; raise `ClientError` if it or its base cannot be loaded."""
+    """Write the model that the request names; raise `ClientError` if it or its base cannot be loaded."""
     loaded = load_job(request.config, Settings())
-    trainer = loaded.table
+    trainer = loaded.table  # named after tables, but images and texts have the same kind of trainer
     model = loaded.model
     if trainer is None or model is None or model.preparation is None:
         raise ModelError("the checkpoint does not list its classes; pull it in another format")
-    trainer.prepare(model.preparation)
+    trainer.prepare(model.preparation)  # loads the base, with an output for each of the checkpoint's classes
     trainer.save_pretrained(model.params, folder, request.classes or None)
 
 

@@ -34,7 +34,8 @@ VOCABULARIES: Final = (
     "sentencepiece.bpe.model",
 )
 INDEX: Final = "model.safetensors.index.json"
-WEIGHTS: Final = ("model.safetensors", "model*-of-*.safetensors")
+_SINGLE_WEIGHTS: Final = "model.safetensors"
+WEIGHTS: Final = (_SINGLE_WEIGHTS, "model*-of-*.safetensors")
 FILES: Final = (
     *SETTINGS,
     *VOCABULARIES,
@@ -70,7 +71,7 @@ class PinnedBase:
 
     @property
     def data_sets(self) -> set[str]:
-        """The data sets whose examples it has a processor for."""
+        """The data sets that it can read: images with an image processor, and texts with a tokenizer."""
         names = {file.name for file in self.files}
         data_sets = set()
         if self.is_timm or names.intersection(IMAGE_PROCESSOR):
@@ -110,7 +111,7 @@ def pin(base: str, revision: str | None = None) -> PinnedBase:
     if not is_folder(base):
         libraries.require(libraries.HUB, f"base {base}: a download")
         snapshot = _download(base, revision, SETTINGS)
-        _read_config(base, snapshot)  # before gigabytes are downloaded
+        _read_config(base, snapshot)  # refuses an unsafe base before gigabytes are downloaded
         commit = snapshot.name
         return _pinned(base, commit, _download(base, commit, FILES))
     folder = Path(base).expanduser().absolute()
@@ -118,7 +119,7 @@ def pin(base: str, revision: str | None = None) -> PinnedBase:
         raise SettingsError(f"base {base}: there is no such folder; correct it, or give a name such as OWNER/MODEL")
     if revision is not None:
         raise SettingsError(f"base {base}: a folder has no revision; remove it, and pin the folder by its digest")
-    return _pinned(str(folder), None, folder)
+    return _pinned(str(folder), revision=None, folder=folder)
 
 
 def verified(settings: PretrainedParameters) -> PinnedBase:
@@ -207,13 +208,13 @@ def _read_json(base: str, file: Path) -> Mapping[str, Any]:
 def _weight_files(base: str, files: Sequence[Path]) -> list[Path]:
     """Return the files that transformers takes the weights from."""
     weights = {file.name: file for file in files if _matches(file, WEIGHTS)}
-    if WEIGHTS[0] in weights:
-        return [weights[WEIGHTS[0]]]
+    if _SINGLE_WEIGHTS in weights:
+        return [weights[_SINGLE_WEIGHTS]]
     index = next((file for file in files if file.name == INDEX), None)
     if index is None:
         raise SettingsError(
-            f"base {base}: has no {WEIGHTS[0]}, and pickles such as pytorch_model.bin are never loaded, since they can "
-            "run code; if you trust it, load it yourself and write a folder with save_pretrained"
+            f"base {base}: has no {_SINGLE_WEIGHTS}, and pickles such as pytorch_model.bin are never loaded, since "
+            "they can run code; if you trust it, load it yourself and write a folder with save_pretrained"
         )
     shard_of_tensor = _read_json(base, index).get("weight_map")
     shards = set(map(str, shard_of_tensor.values())) if isinstance(shard_of_tensor, dict) else set()
@@ -223,11 +224,15 @@ def _weight_files(base: str, files: Sequence[Path]) -> list[Path]:
 
 
 def _count_weights(base: str, file: Path) -> int:
-    """Count the weights of a safetensors file from its header, and check that the file has its full length."""
+    """Count the weights of a safetensors file from its header, and check that the file has its full length.
+
+    The file has the header's length in 8 bytes, the header as JSON, and the data. ``data_offsets`` is [begin, end].
+    """
     with file.open("rb") as stream:
         header_bytes = int.from_bytes(stream.read(8), "little")
         try:
-            header = json.loads(stream.read(header_bytes if header_bytes <= MAX_JSON_BYTES else 0))
+            text = stream.read(header_bytes) if header_bytes <= MAX_JSON_BYTES else b""  # which is invalid JSON
+            header = json.loads(text)
             tensors = [entry for name, entry in header.items() if name != "__metadata__"]
             data_bytes = max(entry["data_offsets"][1] for entry in tensors)
             if 8 + header_bytes + data_bytes == file.stat().st_size:

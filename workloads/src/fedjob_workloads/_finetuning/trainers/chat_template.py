@@ -4,6 +4,7 @@ A template is a Jinja program that turns messages into one text, such as ``<user
 Fine-tuning learns only the assistant's answers, but a template does not declare where they are. So `turn_format`
 renders sample chats, and reads the frame off them. Here the *header* is ``<end><assistant>``, the *ending* is
 ``<end>``, and the *stop* is the token of ``<end>``. The trainer needs these whenever it turns a chat into tokens.
+A *turn* is one message, and *markup* means the special tokens, such as ``<user>``.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -23,8 +24,9 @@ _SAMPLE_ANSWER: Final = {"role": ASSISTANT, "content": "sampleanswer"}
 _NEXT_QUESTION: Final = {"role": USER, "content": "nextquestion"}
 _NEXT_ANSWER: Final = {"role": ASSISTANT, "content": "nextanswer"}
 _DATE_FILTERS: Final = "".join(f"|replace('%{code}', '{date(2025, 1, 1):%{code}}')" for code in "aAbBdHmMSyY")
+"""Jinja's filters that replace the codes of strftime, such as ``|replace('%Y', '2025')``."""
 _FIXED_DATE: Final = "{% macro strftime_now(text) %}{{ text" + _DATE_FILTERS + " }}{% endmacro %}"
-"""Some chat templates print today's date, with which no two days would train the same model."""
+"""Overrides the function with which some templates print today's date. Otherwise each day would give another model."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +46,7 @@ class TurnFormat:
 def rendered(tokenizer: Any, chat: Chat, *, is_open: bool = False) -> str:
     """Apply the base's template in the sandbox of transformers; with ``is_open``, also open the assistant's turn."""
     template = _template(tokenizer)
+    # The first message carries the chat's tools, which transformers takes as a separate argument.
     messages = [{key: value for key, value in message.items() if key != "tools"} for message in chat]
     try:
         text: str = tokenizer.apply_chat_template(
@@ -71,7 +74,7 @@ def turn_format(tokenizer: Any, stops: frozenset[int]) -> TurnFormat:
     Raises:
         DataError: The template does not write a plain chat, or no token can end an answer.
     """
-    return _sampled_format(tokenizer, stops, _template(tokenizer))
+    return _sampled_format(tokenizer, stops, _cache_key=_template(tokenizer))
 
 
 def _template(tokenizer: Any) -> str:
@@ -94,34 +97,35 @@ def _sampled_format(tokenizer: Any, stops: frozenset[int], _cache_key: str) -> T
     question = SAMPLE_QUESTION["content"]
     answer = _SAMPLE_ANSWER["content"]
     prompt = rendered(tokenizer, [SAMPLE_QUESTION], is_open=True)
-    one_turn = rendered(tokenizer, [SAMPLE_QUESTION, _SAMPLE_ANSWER])
-    if question not in prompt or answer not in one_turn:
+    one_exchange = rendered(tokenizer, [SAMPLE_QUESTION, _SAMPLE_ANSWER])
+    if question not in prompt or answer not in one_exchange:
         raise DataError("the base's chat template does not write the text of a message; choose a base for texts")
     try:
-        two_turns = rendered(tokenizer, [SAMPLE_QUESTION, _SAMPLE_ANSWER, _NEXT_QUESTION, _NEXT_ANSWER])
+        two_exchanges = rendered(tokenizer, [SAMPLE_QUESTION, _SAMPLE_ANSWER, _NEXT_QUESTION, _NEXT_ANSWER])
     except DataError:  # it can still take prompts and answers
-        two_turns = one_turn
+        two_exchanges = one_exchange
 
-    last_ending = one_turn.partition(answer)[2]
-    separator = _between(two_turns, answer, _NEXT_QUESTION["content"])
+    last_ending = text_after(one_exchange, answer)
+    separator = _between(two_exchanges, answer, _NEXT_QUESTION["content"])
     markup = {token_id for token_id, token in tokenizer.added_tokens_decoder.items() if token.content.strip()}
     markup = (markup - {tokenizer.unk_token_id}) | stops
     stop = _stop(tokenizer, last_ending, separator, stops, markup)
 
-    header = _between(two_turns, question, answer)
+    header = _between(two_exchanges, question, answer)
     ending = _through_first(tokenizer, separator, markup)
-    writes_turns_alike = one_turn.startswith(prompt) and two_turns.startswith(one_turn)
-    if writes_turns_alike:
-        header = prompt.partition(question)[2]
-        if stop in encoded(tokenizer, last_ending)[0]:
+    writes_turns_alike = one_exchange.startswith(prompt) and two_exchanges.startswith(one_exchange)
+    if writes_turns_alike:  # so the frame of the last answer holds for earlier ones too
+        header = text_after(prompt, question)
+        last_ending_ids, _ = encoded(tokenizer, last_ending)
+        if stop in last_ending_ids:
             ending = last_ending
     return TurnFormat(header=header, ending=ending, last_ending=last_ending, stop=stop)
 
 
 def _stop(tokenizer: Any, last_ending: str, separator: str, stops: Collection[int], markup: Collection[int]) -> int:
     """Choose the token that ends an answer. ``separator`` is the text between an answer and the next question."""
-    ending_ids = encoded(tokenizer, last_ending)[0]
-    separator_ids = encoded(tokenizer, separator)[0]
+    ending_ids, _ = encoded(tokenizer, last_ending)
+    separator_ids, _ = encoded(tokenizer, separator)
     candidates = [
         *(token for token in ending_ids if token in stops),
         *(token for token in ending_ids if token in markup),  # Qwen's base models stop only at the end of a text
@@ -133,13 +137,21 @@ def _stop(tokenizer: Any, last_ending: str, separator: str, stops: Collection[in
     return candidates[0]
 
 
+def text_after(text: str, part: str) -> str:
+    """Return what follows the first occurrence of a part; an empty text if it does not occur."""
+    _, _, rest = text.partition(part)
+    return rest
+
+
 def _between(text: str, first: str, second: str) -> str:
-    return text.partition(first)[2].partition(second)[0]
+    between, _, _ = text_after(text, first).partition(second)
+    return between
 
 
 def _through_first(tokenizer: Any, text: str, wanted: Collection[int]) -> str:
     """Return a text up to the end of its first wanted token, or all of it."""
-    for token, (_, end) in zip(*encoded(tokenizer, text), strict=True):
+    ids, ranges = encoded(tokenizer, text)
+    for token, (_, end) in zip(ids, ranges, strict=True):
         if token in wanted:
             return text[:end]
     return text

@@ -3,6 +3,8 @@
 Fine-tuning learns only these answers, so the trainer locates them when it turns a chat into tokens. The *history* is
 the chat without its last answer, and the *prompt* is its text, up to where that answer begins. The *header* and the
 *ending* are the texts that the template writes before and after an answer. A *thought* is reasoning in ``<think>``.
+A *turn* is the position of an answer among the messages, and a *stop* is a token that ends a generation. With
+``is_open``, `rendered` ends its text with the header of the next answer.
 
 A message is located by a numbered *marker* in a copy of the chat: the question ``Hi`` becomes ``Hifedjobmarker1x``, and
 answer 1 begins one header after it. Rendering the chat up to each turn instead would take quadratic time.
@@ -22,6 +24,7 @@ from fedjob_workloads._finetuning.trainers.chat_template import (
     TurnFormat,
     encoded,
     rendered,
+    text_after,
 )
 
 _MARKER: Final = re.compile(r"fedjobmarker(\d+)x")
@@ -61,7 +64,8 @@ def check_written(tokenizer: Any, history: Chat) -> None:
         for key in ("tools", "tool_calls"):
             if key in message:
                 message[key] = [renamed(tool, key) for tool in message[key]]
-    written = set(map(int, _MARKER.findall(rendered(tokenizer, copies, is_open=True))))
+    marked_prompt = rendered(tokenizer, copies, is_open=True)
+    written = {int(number) for number in _MARKER.findall(marked_prompt)}
     for number, part in enumerate(parts):
         if number not in written:
             raise _left_out(part)
@@ -89,18 +93,24 @@ def last_answer(tokenizer: Any, chat: Chat, prompt: str, form: TurnFormat) -> st
 def _answer_alone(tokenizer: Any, message: Message) -> str:
     """Return an answer as it follows a bare question, for a template that rewrites a prompt once it is answered."""
     question = SAMPLE_QUESTION["content"]
-    header = rendered(tokenizer, [SAMPLE_QUESTION], is_open=True).partition(question)[2]
-    turn = rendered(tokenizer, [SAMPLE_QUESTION, message]).partition(question)[2]
-    if turn.startswith(header):
-        return turn.removeprefix(header)
-    other_turn = rendered(tokenizer, [SAMPLE_QUESTION, {"role": ASSISTANT, "content": _PLACEHOLDER}])
-    opening = turn[: _common_length(turn, other_turn.partition(question)[2])]
-    return turn[_end_of_header(tokenizer, header, opening) :]
+    header = text_after(rendered(tokenizer, [SAMPLE_QUESTION], is_open=True), question)
+    reply = text_after(rendered(tokenizer, [SAMPLE_QUESTION, message]), question)
+    if reply.startswith(header):
+        return reply.removeprefix(header)
+    # The template opens a given answer differently. That opening is what two unrelated answers have in common.
+    other_message = {"role": ASSISTANT, "content": _PLACEHOLDER}
+    other_reply = text_after(rendered(tokenizer, [SAMPLE_QUESTION, other_message]), question)
+    opening = reply[: _common_length(reply, other_reply)]
+    return reply[_end_of_header(tokenizer, header, opening) :]
 
 
 def _end_of_header(tokenizer: Any, header: str, opening: str) -> int:
-    """Return how much of the text before an answer the prompt's header stands for, although the two differ."""
-    ranges = encoded(tokenizer, header)[1]  # whole tokens, since <think> and </think> begin alike
+    """Return how many characters of an answer's opening the prompt's header stands for, although the two differ.
+
+    That is their common beginning. If the end of the header occurs later in the opening, it is all up to there: the
+    header ``<a><c>`` stands for ``<a><b><c>`` in the opening ``<a><b><c><d>``.
+    """
+    _, ranges = encoded(tokenizer, header)  # whole tokens, since <think> and </think> begin alike
     shared = max((end for _, end in ranges if opening.startswith(header[:end])), default=0)
     for start, _ in ranges:
         tail = header[start:]
@@ -114,7 +124,7 @@ def _within_thought(answer: str) -> str:
     if _CLOSE_THOUGHT not in answer:
         return _CLOSE_THOUGHT + answer
     if answer.lstrip().startswith(_OPEN_THOUGHT):
-        return answer.partition(_OPEN_THOUGHT)[2].lstrip()
+        return text_after(answer, _OPEN_THOUGHT).lstrip()
     return answer
 
 
@@ -123,7 +133,8 @@ def earlier_answers(
 ) -> Iterator[tuple[int, int]]:
     """Yield the range of characters of each answer within a prompt; raise `DataError`.
 
-    A range includes the answer's ending only if that has one of the ``stops``. Another would teach the model to go on.
+    A range includes the answer's ending only if that has one of the ``stops``. Learning an ending without a stop would
+    teach the model to go on after its answer.
     """
     turns = [number for number, message in enumerate(history) if message["role"] == ASSISTANT]
     if not turns:
@@ -131,13 +142,17 @@ def earlier_answers(
     marked = _with_markers(history, turns)
     positions = _marker_positions(rendered(tokenizer, marked, is_open=True), prompt, turns)
     endings = re.compile("|".join(re.escape(text) for text in (form.ending, *stops) if text))
-    limits = [*positions[1:], len(prompt)]
-    for previous, turn, position, limit in zip([None, *turns], turns, positions, limits, strict=False):
+    next_positions = [*positions[1:], len(prompt)]
+    previous_turns = [None, *turns[:-1]]
+    for previous, turn, position, next_position in zip(previous_turns, turns, positions, next_positions, strict=True):
         header = _header(tokenizer, marked, previous, turn, form)
         start = position + _common_length(header, prompt[position : position + len(header)])
         ending = endings.search(prompt, start)
+        if ending is None:
+            raise DataError(_NOT_LOCATED)
+        # An answer ends before the next marker, unless it holds that marker because another answer follows at once.
         is_followed_by_answer = turn + 1 < len(history) and history[turn + 1]["role"] == ASSISTANT
-        if ending is None or (ending.start() > limit and not is_followed_by_answer):
+        if ending.start() > next_position and not is_followed_by_answer:
             raise DataError(_NOT_LOCATED)
         if not _has_calls(prompt[start : ending.start()], history[turn]):
             raise DataError(_NOT_LOCATED)
@@ -150,7 +165,11 @@ def _has_calls(answer: str, message: Message) -> bool:
 
 
 def _learned_length(ending: str, stops: Sequence[str], *, opens_chat: bool) -> int:
-    """Return how many characters of an ending are learned. Released digests depend on those after a stop."""
+    """Return how many characters of an ending are learned.
+
+    Those after the stop, such as a line break, teach nothing. They count, except in a chat's first message, because
+    the model must stay the same as in earlier releases.
+    """
     stop_ends = [ending.index(stop) + len(stop) for stop in stops if stop in ending]
     if not stop_ends:
         return 0
@@ -158,12 +177,20 @@ def _learned_length(ending: str, stops: Sequence[str], *, opens_chat: bool) -> i
 
 
 def _with_markers(history: Chat, turns: Sequence[int]) -> Chat:
-    """Return a chat with a marker before each turn. It goes within the blanks of a message, which templates trim."""
+    """Return a chat with a marker at the end of the message before each answer, or at the start of an opening answer.
+
+    Blanks around a message stay outside of the marker, so that a template trims them as it would without it.
+    """
     copies = [dict(message) for message in history]
     for turn in turns:
-        message = copies[max(turn - 1, 0)]
-        content = message["content"]
-        position = len(content.rstrip()) if turn else len(content) - len(content.lstrip())
+        if turn == 0:
+            message = copies[0]
+            content = message["content"]
+            position = len(content) - len(content.lstrip())
+        else:
+            message = copies[turn - 1]
+            content = message["content"]
+            position = len(content.rstrip())
         message["content"] = content[:position] + _marker(turn) + content[position:]
     return copies
 
@@ -186,10 +213,12 @@ def _header(tokenizer: Any, marked: Chat, previous: int | None, turn: int, form:
     if turn == 0:
         return ""
     before = marked[turn - 1]
-    if before["role"] == USER and before["content"].endswith(_marker(turn)):
+    follows_plain_question = before["role"] == USER and before["content"].endswith(_marker(turn))
+    if follows_plain_question:
         return form.header
+    # After a tool's result or trailing blanks, for example, only the template knows what it writes.
     excerpt = marked[:turn] if previous is None else [SAMPLE_QUESTION, *marked[previous:turn]]
-    return rendered(tokenizer, excerpt, is_open=True).partition(_marker(turn))[2]
+    return text_after(rendered(tokenizer, excerpt, is_open=True), _marker(turn))
 
 
 def _marker(number: int) -> str:

@@ -14,13 +14,13 @@ import numpy as np
 import torch
 from typing_extensions import override
 
-from fedjob_client._gpu import named
+from fedjob_client._gpu import named as gpu_errors
 from fedjob_client._models.ranking import class_metrics, class_sums
 from fedjob_client.errors import DataError
 from fedjob_client.torch._trainer import on_device, reproducible
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params
 from fedjob_protocol.config import Role
-from fedjob_workloads._finetuning.trainers.pretrained import PretrainedTrainer, name_classes, unfilled
+from fedjob_workloads._finetuning.trainers.pretrained import PretrainedTrainer, name_classes, without_nan_filling
 
 HEAD_DEVIATION: Final = 0.02
 """The standard deviation of a new head's weights, as in most models of transformers."""
@@ -30,7 +30,7 @@ class Classifier(PretrainedTrainer, ABC):
     """Base of the trainers of ``image-classifier`` and ``text-classifier``."""
 
     evaluation_sums: Mapping[str, float] | None = None
-    """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
+    """The sums behind the last evaluation, such as ``rows`` and ``correct``. Unlike metrics, they add up over sites."""
 
     @override
     def _check_data(self) -> None:
@@ -48,21 +48,27 @@ class Classifier(PretrainedTrainer, ABC):
 
     @override
     def _renew_head(self, model: Any, absent: set[str]) -> list[str]:
+        """Reset the output layer, and return the names of all new layers. The base has no weights for ``absent``."""
         heads = self._heads(model)
         layers = (layer for head in heads.values() for layer in head.modules())
         for layer in layers:
-            # Also if the base has as many classes as the job: they are other ones.
+            # A base with as many classes as the job has loaded its weights here, but those are for other classes.
             if isinstance(layer, torch.nn.Linear | torch.nn.Conv2d) and len(layer.weight) == self.data.num_classes:
                 torch.nn.init.normal_(layer.weight, std=HEAD_DEVIATION)
                 if layer.bias is not None:
                     torch.nn.init.zeros_(layer.bias)
-        new_poolers = {key.rpartition(".")[0] for key in absent if ".pooler." in key}
+        # BERT's pooler lies below the head, but a base that never classified may lack its weights.
+        new_poolers = {parameter.rpartition(".")[0] for parameter in absent if ".pooler." in parameter}
         return [*heads, *sorted(new_poolers)]
 
     def _heads(self, model: Any) -> dict[str, Any]:
         """Return the layers on top of the base, by name."""
-        children = model.named_children()
-        return {name: layer for name, layer in children if layer is not model.base_model and [*layer.parameters()]}
+        heads = {}
+        for name, layer in model.named_children():
+            has_weights = next(layer.parameters(), None) is not None
+            if has_weights and layer is not model.base_model:
+                heads[name] = layer
+        return heads
 
     @override
     def forward(self, batch: Any) -> tuple[Any, Any]:
@@ -70,7 +76,7 @@ class Classifier(PretrainedTrainer, ABC):
         return self.model(**inputs).logits, batch.get("labels")
 
     def _fedjob_held_out_labels(self) -> Array:
-        """Give the local baseline the classes of the held-out examples, which the batches of `evaluate` lack."""
+        """Return the classes of the held-out examples, for the comparison with a model that the site trains alone."""
         return self.data.test.y
 
     @override
@@ -92,7 +98,7 @@ class Classifier(PretrainedTrainer, ABC):
         if self.data.num_classes != 2:
             return metrics
 
-        min_cell = 1
+        min_cell = 1  # the fewest patients that a reported figure may describe
         if self.context.disclosure and self.context.role is Role.TRAINER:
             min_cell = self.context.disclosure.min_cell
         probabilities = np.exp(log_probabilities)
@@ -107,7 +113,7 @@ class Classifier(PretrainedTrainer, ABC):
 
     def _log_probabilities(self, params: Params, items: Iterable[Any]) -> Array:
         """Return the logarithms of the predicted probabilities, as ``(items, classes)``."""
-        with named("evaluating on the GPU"), torch.no_grad(), reproducible(), unfilled():
+        with gpu_errors("evaluating on the GPU"), torch.no_grad(), reproducible(), without_nan_filling():
             self.load(params)
             self.model.eval()
             logits = [self._logits(batch).cpu().double() for batch in _batches(items, self.evaluation_rows)]
@@ -117,7 +123,8 @@ class Classifier(PretrainedTrainer, ABC):
         return log_probabilities
 
     def _logits(self, items: list[Any]) -> Any:
-        return self.forward(on_device(self.device, self._batch(items)))[0]
+        logits, _ = self.forward(on_device(self.device, self._batch(items)))
+        return logits
 
 
 def _batches(items: Iterable[Any], size: int) -> Iterator[list[Any]]:

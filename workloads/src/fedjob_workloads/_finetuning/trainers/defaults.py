@@ -87,4 +87,4 @@ def _learning_rate(pinned: PinnedBase, *, lora: bool, has_images: bool) -> float
     else:
         highest_rate = 0.0002
     rate = min(max(rate, _LOWEST_RATE), highest_rate)
-    return float(f"{rate:.1g}")
+    return float(f"{rate:.1g}")  # one significant digit

@@ -13,7 +13,7 @@ import transformers
 from PIL import Image
 from typing_extensions import override
 
-from fedjob_client._gpu import named
+from fedjob_client._gpu import named as gpu_errors
 from fedjob_client.errors import SettingsError, one_line
 from fedjob_client.trainer import ClientContext
 from fedjob_workloads._finetuning.declaration import ImageModelParameters
@@ -38,7 +38,8 @@ class ImageClassifierTrainer(Classifier):
             for name in ("label_names", "label_descriptions"):  # they would be saved instead of the job's classes
                 vars(config).pop(name, None)
                 config.pretrained_cfg.pop(name, None)
-            (config.model_args or {}).pop("num_classes", None)
+            if config.model_args:
+                config.model_args.pop("num_classes", None)
         if self.base.is_timm and self._size:
             shape = [3, self._size, self._size]
             config.pretrained_cfg |= {"input_size": shape, "test_input_size": shape}
@@ -64,6 +65,7 @@ class ImageClassifierTrainer(Classifier):
 
     @override
     def _prepare_export(self, model: Any) -> None:
+        """Record the window: the stored values that became black and white in images with more than 8 bits."""
         preparation = self.context.preparation
         if preparation is not None and preparation.design.window is not None:
             model.config.fedjob_window = list(preparation.design.window)
@@ -75,7 +77,7 @@ class ImageClassifierTrainer(Classifier):
     @override
     def _try_out(self) -> None:
         try:
-            with named("trying the base on the GPU"):
+            with gpu_errors("trying the base on the GPU"):
                 self._logits([Image.new("RGB", size) for size in ((64, 48), (48, 64))])
         except (ValueError, RuntimeError, AssertionError) as error:
             kind = f"{self._size} pixels" if self._size else "mixed sizes"

@@ -4,6 +4,8 @@ An example is a text, a prompt with its answer, or a chat. The *learned* tokens,
 of a text, and otherwise only those of the answers. For the prompt ``[5, 6]`` and the answer ``[7, 2]``, a batch has the
 ``input_ids`` ``[5, 6, 7, 2]`` and the ``labels`` ``[-100, -100, 7, 2]``. The output at each position is compared with
 the label at the next. A prediction ends at a *stop*, such as the token for the end of a text.
+
+The methods ``_fedjob_*`` serve the *local baseline*, a comparison with the model that a site trains alone.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,7 +16,7 @@ import torch
 from torch.nn.utils.rnn import pad_sequence
 from typing_extensions import override
 
-from fedjob_client._gpu import named
+from fedjob_client._gpu import named as gpu_errors
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params
 from fedjob_protocol.config import Role
@@ -30,9 +32,9 @@ class LanguageModelTrainer(TextTrainer):
     """Predicts the next token. Loss and accuracy are means over the learned tokens, however they are batched."""
 
     auto_class = "AutoModelForCausalLM"
-    evaluation_rows = 4  # each token has a logit for every word of the vocabulary
+    evaluation_rows = 4  # a small batch, since each token has a logit for every word of the vocabulary
     evaluation_sums: Mapping[str, float] | None = None
-    """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
+    """The sums behind the last evaluation, ``rows`` and ``loss``. Unlike metrics, they add up over sites."""
 
     @override
     def _check_data(self) -> None:
@@ -43,6 +45,7 @@ class LanguageModelTrainer(TextTrainer):
 
     @override
     def _try_out(self) -> None:
+        # Two texts that differ only in their last token: a decoder gives both the same outputs before it.
         ids = torch.tensor([[1, 2, 3], [1, 2, 4]], device=self.device)
         first, second = self.model(input_ids=ids, attention_mask=torch.ones_like(ids)).logits[:, :2]
         if not torch.allclose(first, second, rtol=1e-3, atol=1e-3):  # transformers loads BERT as such a model too
@@ -67,14 +70,15 @@ class LanguageModelTrainer(TextTrainer):
     @override
     def _measure(self, item: Any) -> tuple[int, bool]:
         tokens = tokens_of(self.processor, item, self._base_stops())
-        return len(tokens.ids), any(tokens.is_learned[1 : self.max_length])
+        has_target = any(tokens.is_learned[1 : self.max_length])  # nothing predicts the first token
+        return len(tokens.ids), has_target
 
     @override
     def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
         examples = [tokens_of(self.processor, item, self._base_stops()) for item in items]
-        ids = self._padded([example.ids for example in examples], self.processor.pad_token_id)
-        attention_mask = self._padded([[1] * len(example.ids) for example in examples], 0)
-        is_learned = self._padded([example.is_learned for example in examples], 0)
+        ids = self._padded([example.ids for example in examples], padding=self.processor.pad_token_id)
+        attention_mask = self._padded([[1] * len(example.ids) for example in examples], padding=0)
+        is_learned = self._padded([example.is_learned for example in examples], padding=0)
         return {"input_ids": ids, "attention_mask": attention_mask, "labels": ids.where(is_learned, IGNORED)}
 
     def _padded(self, rows: Iterable[Sequence[int]], padding: int) -> Any:
@@ -100,9 +104,11 @@ class LanguageModelTrainer(TextTrainer):
         text_of_token = np.repeat(np.arange(len(tokens)), tokens)
 
         def mean_by_text(by_token: Any) -> Any:
-            return np.bincount(text_of_token, by_token.cpu().numpy(), len(tokens)) / np.maximum(tokens, 1)
+            totals = np.bincount(text_of_token, weights=by_token.cpu().numpy(), minlength=len(tokens))
+            return totals / np.maximum(tokens, 1)
 
-        losses = logits.float().logsumexp(-1) - logits.gather(1, targets[:, None])[:, 0]
+        target_logits = logits.gather(1, targets[:, None])[:, 0]
+        losses = logits.float().logsumexp(-1) - target_logits  # the cross-entropy of each token
         return mean_by_text(losses), mean_by_text(logits.argmax(-1) == targets), tokens
 
     def _fedjob_evaluated_rows(self) -> Sequence[int]:
@@ -121,7 +127,7 @@ class LanguageModelTrainer(TextTrainer):
     @override
     def predict(self, params: Params, inputs: Iterable[Any]) -> Array:
         """Return the greedy continuation of each text, and the answer to each prompt or chat."""
-        with named("predicting on the GPU"), torch.no_grad():
+        with gpu_errors("predicting on the GPU"), torch.no_grad():
             self.load(params)
             self.model.eval()
             return np.array([self._continuation(prompt_ids(self.processor, item)) for item in inputs], dtype=object)

@@ -15,7 +15,10 @@ TRAINING: Final = ("torch", "torchvision", "transformers", "timm", "peft", "PIL"
 
 
 def require_sentencepiece(base: str) -> None:
-    """Raise `SettingsError` unless a SentencePiece vocabulary can be read. transformers would ask for tiktoken."""
+    """Raise `SettingsError` unless a SentencePiece vocabulary can be read.
+
+    The error of transformers is misleading in that case: it asks for the library tiktoken.
+    """
     try:
         import_module("sentencepiece.sentencepiece_model_pb2")
     except Exception as error:  # protobuf has its own error for a version that is too old

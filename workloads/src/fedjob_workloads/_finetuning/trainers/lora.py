@@ -22,7 +22,7 @@ _FUSED_IN_MAMBA: Final = ("out_proj", "dt_proj")
 
 
 def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str]) -> Any:
-    """Return a model of PEFT that trains adapters, and the new layers as a whole.
+    """Return a model of PEFT that trains adapters, and all weights of ``new_layers``, such as a classifier's head.
 
     Raises:
         SettingsError: A target matches no layer that can have an adapter.
@@ -38,7 +38,7 @@ def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str
         lora_alpha=settings.alpha,
         target_modules=targets,
         modules_to_save=list(new_layers) or None,
-        fan_in_fan_out=isinstance(layers[targets[0]], Conv1D),
+        fan_in_fan_out=isinstance(layers[targets[0]], Conv1D),  # GPT-2's linear layers store their weights transposed
     )
     try:
         return peft.get_peft_model(model, config)
@@ -59,7 +59,10 @@ def _adaptable_layers(model: Any, new_layers: Sequence[str]) -> dict[str, Any]:
 
 
 def _can_merge(layer: Any) -> bool:
-    """Return whether adding an adapter to a layer's weights gives the same function. Subclasses compute otherwise."""
+    """Return whether an adapter can later be added to a layer's weights without changing the result.
+
+    Only the exact types count, since a subclass may use its weights in another way.
+    """
     if type(layer) is torch.nn.Conv2d:
         return bool(layer.groups == 1 and layer.dilation == (1, 1) and layer.padding_mode == "zeros")
     return type(layer) in (torch.nn.Linear, Conv1D)

@@ -46,7 +46,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
     _fedjob_keeps_nothing = True
     """Tells the client that no attribute has to be stored between rounds."""
     _fedjob_has_common_model = True
-    """Tells a host that `make_model` depends only on the number of classes, so it loads one for all its clients."""
+    """`make_model` depends only on the number of classes, so a process with many clients calls it only once."""
 
     def __init__(self, context: ClientContext, base: PinnedBase, settings: PretrainedParameters) -> None:
         self.data = context.load_data()
@@ -55,14 +55,14 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self.base_digest = base.digest
         self._lora = settings.lora
         self._check_data()
-        os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # its threads would ignore the client's share
+        os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # it would use all cores, not only this client's
         os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
-        with self._reading() as folder:
+        with self._base_folder() as folder:
             # Once, since a base of timm reads the names of ImageNet's classes each time.
             self._config = context.once(("base's config", self.data.num_classes), lambda: self._load_config(folder))
             self.processor = self._load_processor(folder, copy.deepcopy(self._config))
         if self._lora:
-            vars(self)["shared"] = "trainable"
+            vars(self)["shared"] = "trainable"  # send no frozen tensors; `shared` is declared as a class variable
         super().__init__(context)
         with torch.no_grad():
             context.once("the base computes", self._try_out)
@@ -102,7 +102,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         return range(len(getattr(self.data, split)))
 
     @contextmanager
-    def _reading(self) -> Iterator[Path]:
+    def _base_folder(self) -> Iterator[Path]:
         """Give the folder of the base, and explain the errors of reading it."""
         try:
             with _quiet(), self.base.isolated() as folder:
@@ -117,7 +117,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
 
     @override
     def make_model(self) -> Any:
-        with self._reading() as folder:
+        with self._base_folder() as folder:
             model, loading_info = getattr(transformers, self.auto_class).from_pretrained(
                 folder,
                 config=copy.deepcopy(self._config),
@@ -129,8 +129,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
             )
         model.name_or_path = self.base.base
         model.config.name_or_path = self.base.base
-        absent = {*loading_info["missing_keys"], *(key for key, *_ in loading_info["mismatched_keys"])}
-        absent &= dict(model.named_parameters(remove_duplicate=False)).keys()
+        misshapen = {name for name, *_shapes in loading_info["mismatched_keys"]}
+        parameter_names = {name for name, _ in model.named_parameters(remove_duplicate=False)}
+        absent = {*loading_info["missing_keys"], *misshapen} & parameter_names  # without buffers
         new_layers = self._renew_head(model, absent)
         new_prefixes = tuple(f"{name}." for name in new_layers)
         untrained = sorted(key for key in absent if not key.startswith(new_prefixes))
@@ -148,7 +149,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
         examples = getattr(self.data, split)
 
         def collate(rows: list[int]) -> dict[str, Any]:
-            return {"labels": torch.from_numpy(examples.y[rows])} | self._batch([examples.x[row] for row in rows])
+            labels = torch.from_numpy(examples.y[rows])
+            batch = self._batch([examples.x[row] for row in rows])
+            return {"labels": labels} | batch  # a language model's batch has its own labels, which win
 
         is_training = split == "train"
         size = batch_size if is_training else self.evaluation_rows
@@ -167,20 +170,20 @@ class PretrainedTrainer(TorchTrainer, ABC):
 
     @override
     def _fedjob_epoch_size(self, loader: Any) -> int:
-        return len(loader.dataset)  # also if `count` gives tokens
+        return len(loader.dataset)  # in examples, even for a language model, which counts a batch in tokens
 
     @override
     def _fedjob_only_reads_params(self, method: str) -> bool:
-        return True  # no subclass is a user's
+        return True  # all subclasses are ours, and none changes the arrays that it is given
 
     @override
     def train(self, params: Params, config: TrainConfig) -> Update:
-        with unfilled():
+        with without_nan_filling():
             return super().train(params, config)
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
-        with unfilled():
+        with without_nan_filling():
             return super().evaluate(params, config)
 
     def save_pretrained(self, params: Params, folder: Path, class_names: Sequence[str] | None = None) -> None:
@@ -190,9 +193,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
         if class_names is not None and self.data.num_classes is not None:
             name_classes(model.config, class_names)
         self._prepare_export(model)
-        with self._reading() as source:  # some tokenizers copy a file of the base
+        with self._base_folder() as source:  # some tokenizers copy a file of the base
             processor = self._load_processor(source, model.config)
-            with _writing():
+            with _write_errors():
                 model.save_pretrained(folder)
                 processor.save_pretrained(folder)
 
@@ -204,7 +207,7 @@ def name_classes(config: Any, names: Sequence[str]) -> None:
 
 
 @contextmanager
-def unfilled() -> Iterator[None]:
+def without_nan_filling() -> Iterator[None]:
     """Keep PyTorch's deterministic mode from filling each new tensor with NaN, which takes up to a fifth of a step.
 
     That only guards against code that reads a tensor before it is written.
@@ -219,7 +222,7 @@ def unfilled() -> Iterator[None]:
 
 
 @contextmanager
-def _writing() -> Iterator[None]:
+def _write_errors() -> Iterator[None]:
     """Keep a failure to write from being blamed on the base."""
     try:
         yield

@@ -20,6 +20,8 @@ _OF_ARCHITECTURE: Final = re.compile(r"drop_path|grad_checkpointing|use_checkpoi
 _BUILT_IN_KERNELS: Final = (None, "eager", "sdpa", "flash_attention_2", "flex_attention", "grouped_mm", "batched_mm")
 """Any other implementation is the name of a repository with code."""
 _KERNEL_KEY: Final = re.compile(r"(attn|experts)_implementation(_internal)?$")
+_PLAIN_ARCHITECTURE: Final = re.compile(r"[\w.-]+")
+"""The name of a network in timm. With a prefix, as in ``hf-hub:OWNER/MODEL``, timm would load another model."""
 
 
 def problems(settings: Mapping[str, Any]) -> Iterator[str]:
@@ -31,9 +33,9 @@ def problems(settings: Mapping[str, Any]) -> Iterator[str]:
             yield f"refers to other files ({key}), which cannot be pinned"
         elif key == "quantization_config" and value:
             yield "describes quantised weights, which cannot be trained"
-        elif key == "architecture" and isinstance(value, str) and not re.fullmatch(r"[\w.-]+", value):
+        elif key == "architecture" and isinstance(value, str) and not _PLAIN_ARCHITECTURE.fullmatch(value):
             yield "refers to another model (architecture), which cannot be pinned"
-        elif key == "model_args" and any(_loads_weights(*argument) for argument in _entries(value)):
+        elif key == "model_args" and any(_loads_weights(name, argument) for name, argument in _entries(value)):
             yield "refers to other weights (model_args), which cannot be pinned"
 
 
@@ -54,7 +56,7 @@ def _loads_weights(name: str, value: object) -> bool:
 
 
 def _entries(settings: object) -> Iterator[tuple[str, Any]]:
-    """Yield keys and values at any depth, except for the names of classes."""
+    """Yield keys and values at any depth. The keys within ``label2id`` are names of classes, and so no settings."""
     waiting = [settings]
     while waiting:
         item = waiting.pop()

@@ -55,8 +55,9 @@ class TextTrainer(PretrainedTrainer, ABC):
         try:
             tokenizer = transformers.AutoTokenizer.from_pretrained(folder, **NO_REMOTE_CODE)
         except (ValueError, ImportError):
-            if any(folder.glob("*.model")) and not (folder / "tokenizer.json").exists():
-                require_sentencepiece(self.base.base)
+            has_only_sentencepiece = any(folder.glob("*.model")) and not (folder / "tokenizer.json").exists()
+            if has_only_sentencepiece:
+                require_sentencepiece(self.base.base)  # raises a clearer error if that library is the cause
             raise
         self.max_positions = _max_positions(config, tokenizer)
         self.max_length = self._wanted_length or min(self.max_positions, DEFAULT_MAX_LENGTH)
@@ -65,7 +66,7 @@ class TextTrainer(PretrainedTrainer, ABC):
                 f"model.parameters.maxLength: {self.max_length} is more than the {self.max_positions} tokens that "
                 f"{self.base.base} takes; lower it"
             )
-        # A new token for padding would need a new embedding. The attention mask hides any token.
+        # A new token for padding would need a new embedding. Any existing one serves, as the attention mask hides it.
         if tokenizer.pad_token is None or tokenizer.pad_token_id >= config.get_text_config().vocab_size:
             tokenizer.pad_token = tokenizer.eos_token or tokenizer.unk_token
         if tokenizer.pad_token is None:
@@ -92,6 +93,7 @@ class TextTrainer(PretrainedTrainer, ABC):
 
         kind = "training" if split == "train" else "held-out"
         limit = f"{self.max_length} tokens"
+        # The job chooses the limit, and could use it to single out the few examples with the shortest prompts.
         disclosure = self.context.disclosure
         if limit_excludes_some and disclosure and not disclosure.allow_small_groups:
             raise RefusedError(
@@ -127,7 +129,7 @@ class TextTrainer(PretrainedTrainer, ABC):
 
 
 def _max_positions(config: Any, tokenizer: Any) -> int:
-    """Return the most tokens that a base takes. A tokenizer without a limit tells a huge number."""
+    """Return the most tokens that a base takes, or a huge number if neither it nor its tokenizer states a limit."""
     positions = getattr(config.get_text_config(), "max_position_embeddings", None) or 0
     if positions <= 0:
         return int(tokenizer.model_max_length)

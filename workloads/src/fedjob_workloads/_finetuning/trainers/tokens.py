@@ -30,9 +30,8 @@ def tokens_of(tokenizer: Any, item: str | PromptAnswer | Chat, base_stops: froze
     the base's own settings end a generation.
     """
     if isinstance(item, PromptAnswer) and tokenizer.chat_template:
-        return _chat_tokens(
-            tokenizer, [*_question_as_chat(item), {"role": ASSISTANT, "content": item.answer}], base_stops
-        )
+        chat: Chat = [*_question_as_chat(item), {"role": ASSISTANT, "content": item.answer}]
+        return _chat_tokens(tokenizer, chat, base_stops)
     end = [] if tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
     if isinstance(item, PromptAnswer):
         prompt = prompt_ids(tokenizer, item)
@@ -53,7 +52,7 @@ def prompt_ids(tokenizer: Any, item: str | PromptAnswer | Chat) -> list[int]:
     chat = _question_as_chat(item) if isinstance(item, PromptAnswer) else item
     if chat and chat[-1]["role"] == ASSISTANT:
         chat = chat[:-1]
-    text = rendered(tokenizer, chat, is_open=True)
+    text = rendered(tokenizer, chat, is_open=True)  # ends where the assistant's answer begins
     return list(tokenizer(text, add_special_tokens=False, verbose=False)["input_ids"])
 
 
@@ -67,7 +66,7 @@ def stop_ids(tokenizer: Any, base_stops: frozenset[int]) -> list[int]:
 
 def _unfinished_text_ids(tokenizer: Any, text: str) -> list[int]:
     ids: list[int] = tokenizer(text, verbose=False)["input_ids"]
-    if ids[-1:] == [tokenizer.eos_token_id]:  # some tokenizers end every text
+    if ids and ids[-1] == tokenizer.eos_token_id:  # some tokenizers end every text
         return ids[:-1]
     return ids
 
@@ -83,38 +82,41 @@ def _question_as_chat(item: PromptAnswer) -> Chat:
 def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
     """Return the tokens of any chat. An answer that opens the chat and is its only one is not learned."""
     last_answer_turn = max((turn for turn, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
-    tokens = (
-        _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops) if last_answer_turn else Tokens([], [])
-    )
-    if last_answer_turn and last_answer_turn == len(chat) - 1:
-        return tokens
-    # The messages after the last answer teach nothing, but the digests of released jobs depend on their length.
-    ids = encoded(tokenizer, rendered(tokenizer, chat))[0]
-    if ids[: len(tokens.ids)] != tokens.ids:
+    tokens = Tokens(ids=[], is_learned=[])
+    if last_answer_turn > 0:
+        tokens = _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops)
+        if last_answer_turn == len(chat) - 1:
+            return tokens
+    # Messages after the last answer teach nothing. They stay, since the length of a batch affects the last bits of the
+    # model, which must be those of earlier releases.
+    ids, _ = encoded(tokenizer, rendered(tokenizer, chat))
+    has_same_beginning = ids[: len(tokens.ids)] == tokens.ids
+    if not has_same_beginning:
         return tokens
     return Tokens(ids, tokens.is_learned + [False] * (len(ids) - len(tokens.ids)))
 
 
 def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
     """Return the tokens of a chat that ends with an answer."""
-    form = turn_format(tokenizer, _with_end_of_text(tokenizer, base_stops))
+    form = turn_format(tokenizer, _with_end_of_text(tokenizer, base_stops))  # the template's texts around an answer
     stops = stop_ids(tokenizer, base_stops)
     history = chat[:-1]
-    check_written(tokenizer, history)
+    check_written(tokenizer, history)  # raises if the template drops a message
     prompt = rendered(tokenizer, history, is_open=True)
     ids, ranges = encoded(tokenizer, prompt)
 
-    in_answer = bytearray(len(prompt))
+    in_answer = bytearray(len(prompt))  # 1 for each character of an earlier answer
     stop_texts = [text for text in tokenizer.convert_ids_to_tokens(stops) if text]
     for start, end in earlier_answers(tokenizer, history, prompt, form, stop_texts):
         in_answer[start:end] = b"\1" * (end - start)
     is_learned = [_overlaps(in_answer, start, end) for start, end in ranges]
 
     answer = last_answer(tokenizer, chat, prompt, form)
-    joined = encoded(tokenizer, prompt + answer)[0]
+    joined, _ = encoded(tokenizer, prompt + answer)
     answer_ids = joined[len(ids) :]
-    if joined[: len(ids)] != ids:  # a token spans the border, which no prediction can repeat
-        answer_ids = encoded(tokenizer, answer)[0]
+    if joined[: len(ids)] != ids:
+        # One token spans the end of the prompt and the start of the answer. A prediction could never produce it.
+        answer_ids, _ = encoded(tokenizer, answer)
     if set(stops).isdisjoint(answer_ids):
         answer_ids.append(form.stop)
     return Tokens(ids + answer_ids, is_learned + [True] * len(answer_ids))

@@ -1,7 +1,11 @@
-"""Everything that a study sends from a site, besides the survey that all tables have.
+"""Everything that a study sends from a site, besides the *survey*: the summary of columns in every job on tables.
 
 Each output has its row in the manual, and a function that words it for one study. The consent screen,
 ``fedjob-client check`` and the audit log print those lines. Declare a new kind of sum here.
+
+A *study* is an analysis with a model formula. Its *subset* is a condition on rows, and ``by`` is the column whose
+groups it compares, such as the treatment. *Consents* are the permissions in the site's policy, and *masks* are those of
+secure aggregation.
 """
 
 from collections.abc import Iterator
@@ -20,6 +24,11 @@ class StudyAtSite:
 
     selection: Selection
     consents: Consents
+
+    @property
+    def is_survival(self) -> bool:
+        """True if the outcome is a time to an event."""
+        return self.selection.formula.time is not None
 
 
 def in_words(study: StudyParameters) -> str:
@@ -41,6 +50,7 @@ def in_words(study: StudyParameters) -> str:
 
 
 def _inputs(facts: StudyAtSite) -> Iterator[str]:
+    """Word what is sent to compare the subset, the dates and the computed terms between sites."""
     kinds = {study_input.kind for study_input in study_inputs(facts.selection)}
     if InputKind.SUBSET_COLUMN in kinds:
         yield (
@@ -80,20 +90,20 @@ def _fit(facts: StudyAtSite) -> Iterator[str]:
 
 
 def _follow_up(facts: StudyAtSite) -> Iterator[str]:
-    if facts.selection.formula.time:
+    if facts.is_survival:
         yield "sums of the follow-up times, and flags such as whether events recur or a group is too small for a curve"
 
 
 def _curves(facts: StudyAtSite) -> Iterator[str]:
     tells_times = facts.selection.parameters.time_grid or facts.consents.event_times
-    if facts.selection.formula.time and tells_times:
+    if facts.is_survival and tells_times:
         yield "for survival curves and the log-rank test: at each time, the events and the rows at risk in each group"
 
 
 def _sums_by_time(facts: StudyAtSite) -> Iterator[str]:
     if facts.selection.parameters.time_grid:
         yield "for each step of the time grid: events, rows at risk, and sums of their columns"
-    elif facts.selection.formula.time and facts.consents.event_times:
+    elif facts.is_survival and facts.consents.event_times:
         yield "the time of each event, the rows then at risk, and sums of their columns, which can show single patients"
 
 

@@ -1,7 +1,8 @@
-"""The consents that a study needs from a site, as far as they follow from its formula.
+"""The *consents*, the permissions in a site's policy, that a study needs as far as they follow from its formula.
 
 A site applies these rules together with its checks on rows, since a site without rows for the study reveals nothing.
-The coordinator's forecast applies them to the site's offer in the catalogue.
+To foresee a refusal, the coordinator applies them to the site's *offer*, the rules that it publishes to its federation.
+In a formula, ``.site`` stands for the site of a row.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -46,7 +47,8 @@ def withholds_curves(study: StudyParameters, offer: SiteOffer) -> bool:
 
 
 def _has_exact_times(study: StudyParameters) -> bool:
-    return study.selection().formula.time is not None and study.time_grid is None
+    is_survival = study.selection().formula.time is not None
+    return is_survival and study.time_grid is None
 
 
 def site_estimate_refusals(formula: Formula, *, with_baseline: bool) -> Iterator[str]:
@@ -55,8 +57,12 @@ def site_estimate_refusals(formula: Formula, *, with_baseline: bool) -> Iterator
     An interaction such as ``arm:.site`` always does. A site's own baseline, from ``.site`` or ``(1 | .site)``, counts
     only ``with_baseline``, since most studies need one.
     """
-    site_terms = [term for term in formula.terms if any(variable.key == SITE for variable in term)]
-    names = [label(term) for term in site_terms if len(term) > 1 or with_baseline]
+    names = []
+    for term in formula.terms:
+        if any(variable.key == SITE for variable in term):
+            is_interaction = len(term) > 1
+            if is_interaction or with_baseline:
+                names.append(label(term))
     if formula.has_random_intercept and with_baseline:
         names.append(f"(1 | {SITE})")
     if names:

@@ -3,6 +3,10 @@
 A site calls `evaluate` once for each variable of a study; the tree has been checked before. A missing value is NaN, and
 follows R's rules: ``NA > 1`` is missing, but ``NA & FALSE`` is false. A column is *worded* if its file has yes and no,
 which are read as 1 and 0. Comparisons that would silently match no row, such as a word with numeric codes, are refused.
+
+`Values` are floats of some kind; a category's are positions among its levels. Columns and levels are found by their
+*keys*, their normalised spellings. ``node.columns`` has the columns that an expression reads, and is empty for a
+literal.
 """
 
 from collections.abc import Callable, Mapping
@@ -29,7 +33,7 @@ _UNARY: Final[Mapping[str, Callable[[Floats], Floats]]] = {
     "exp": np.exp,
     "abs": np.abs,
     "-": np.negative,
-    **dict.fromkeys(("+", "as.numeric", "ns"), np.positive),  # the design expands a spline
+    **dict.fromkeys(("+", "as.numeric", "ns"), np.positive),  # no change; a spline is expanded in the model matrix
 }
 _BINARY: Final[Mapping[str, Callable[[Floats, Floats], Floats]]] = {
     "+": np.add,
@@ -68,8 +72,9 @@ class _Operand(NamedTuple):
         """The days since 1970, of a column of dates or of a text such as ``"2024-01-31"``."""
         if self.is_date or self.is_empty:
             return self.values.data
+        text = self.node.name if self.node.kind == "Text" else ""  # anything else fails below
         try:
-            day = date.fromisoformat(self.node.name if self.node.kind == "Text" else "")
+            day = date.fromisoformat(text)
         except ValueError:
             raise FormulaError(f'{self.node.text} is no date; name a column of dates, or write "2024-01-31"') from None
         return np.array(float((day - date(1970, 1, 1)).days))
@@ -89,12 +94,13 @@ def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
     match node.kind:
         case "Column":
             return columns[name_key(node.name)]
-        case "Text":
-            return Values(np.zeros(()), "Category", (value_key(node.name),))
+        case "Text":  # a category with one level
+            return Values(np.zeros(()), "Category", levels=(value_key(node.name),))
         case "Call":
             operands = [_Operand(operand, evaluate(operand, columns)) for operand in functions.operands(node)]
+            function = _FUNCTIONS.get(node.name, _arithmetic)
             with np.errstate(all="ignore"):  # as in R, the result is NaN or infinite
-                return _FUNCTIONS.get(node.name, _arithmetic)(node, *operands)
+                return function(node, *operands)
         case _:
             number = _CONSTANTS[node.name] if node.kind == "Constant" else node.number
             return Values(np.array(number), "Logical" if node.name in functions.LOGICAL_LEVELS else "Number")
@@ -113,7 +119,8 @@ def _binary(name: str, left: _Operand, right: _Operand) -> Values:
     """Apply an operator. The difference of two dates is a number of days, and a date plus days is a date."""
     function = _BINARY[name]
     has_date = left.is_date or right.is_date
-    if name == "-" and has_date and (right.is_date or right.is_empty):
+    right_may_be_date = right.is_date or right.is_empty
+    if name == "-" and has_date and right_may_be_date:
         return Values(left.days - right.days)
     if name in ("+", "-") and left.is_date:
         return Values(function(left.days, right.numbers), "Date")
@@ -126,17 +133,17 @@ def _compare(call: Node, left: _Operand, right: _Operand) -> Values:
     tests_equality = call.name in ("==", "!=")
     for one, other in ((left, right), (right, left)):
         if one.node.kind == "Column" and one.is_empty:
-            return Values(one.values.data, "Logical")
+            return Values(one.values.data, "Logical")  # missing in every row
         if tests_equality and other.node.kind in ("Text", "Number"):
-            _check_answers(call, one, functions.literals(other.node))
+            _check_yes_and_no(call, one, functions.literals(other.node))
     if left.is_date or right.is_date:
         first = left.days
         second = right.days
     elif tests_equality and "Category" in (left.values.kind, right.values.kind):
         if left.node.columns:
-            first, second = _common_codes(call, left, right)
+            first, second = _common_codes(call, tested=left, other=right)
         else:
-            first, second = _common_codes(call, right, left)
+            first, second = _common_codes(call, tested=right, other=left)
     else:
         first = left.numbers
         second = right.numbers
@@ -158,26 +165,31 @@ def _check_codes(call: Node, operand: _Operand, keys: tuple[str, ...]) -> None:
     values = operand.values
     if values.is_worded or operand.is_empty:
         return
-    has_numbers = values.kind != "Category" or all(map(is_number, values.levels))
-    if has_numbers and not any(is_number(key) or key in ("y", "n") for key in keys):
-        raise FormulaError(f"{call.text}: {operand.node.text} has numbers, not words; use its codes, or recode it")
-    if not has_numbers and all(map(is_number, keys)) and not any(map(is_number, values.levels)):
+    has_only_numbers = values.kind != "Category" or all(map(is_number, values.levels))
+    if has_only_numbers:
+        may_match = any(is_number(key) or key in ("y", "n") for key in keys)  # y and n may stand for 1 and 0
+        if not may_match:
+            raise FormulaError(f"{call.text}: {operand.node.text} has numbers, not words; use its codes, or recode it")
+        return
+    has_only_words = not any(map(is_number, values.levels))
+    if has_only_words and all(map(is_number, keys)):
         raise FormulaError(f"{call.text}: {operand.node.text} has words, not numbers; use them, or recode it")
 
 
-def _check_answers(call: Node, operand: _Operand, wanted: list[float | str]) -> None:
+def _check_yes_and_no(call: Node, operand: _Operand, wanted: list[float | str]) -> None:
     """Refuse to compare yes and no with numeric codes. Yes is read as 1, which among the codes 1 and 2 may mean no."""
     values = operand.values
     if operand.node.kind != "Column" or operand.is_date:
         return
     wants_codes = any(is_number(str(literal)) for literal in wanted)
-    wants_answers = any(str(literal).isalpha() and value_key(literal) in (NO, YES, "y", "n") for literal in wanted)
+    wants_yes_or_no = any(str(literal).isalpha() and value_key(literal) in (NO, YES, "y", "n") for literal in wanted)
     if values.is_worded:
-        if wants_codes and not wants_answers and not any(map(is_number, {*values.levels} - {NO, YES})):
+        has_other_codes = any(is_number(level) for level in values.levels if level not in (NO, YES))
+        if wants_codes and not wants_yes_or_no and not has_other_codes:
             raise FormulaError(
                 f"{call.text}: {operand.node.text} has yes and no, not codes; write 'yes' or 'no', or recode it"
             )
-    elif wants_answers:
+    elif wants_yes_or_no:
         levels = {*values.as_category(operand.node).levels}
         if all(map(is_number, levels)) and not levels <= {NO, YES}:
             raise FormulaError(f"{call.text}: {operand.node.text} has codes, not yes and no; use them, or recode it")
@@ -185,10 +197,12 @@ def _check_answers(call: Node, operand: _Operand, wanted: list[float | str]) -> 
 
 def _among(call: Node, operand: _Operand) -> Values:
     """Compute ``%in%``. As in R, a missing value gives false."""
-    wanted = functions.literals(call.arguments[1])
-    _check_answers(call, operand, wanted)
+    right_side = call.arguments[1]
+    wanted = functions.literals(right_side)
+    _check_yes_and_no(call, operand, wanted)
     _check_codes(call, operand, tuple(map(value_key, wanted)))
-    return Values(1.0 - np.isnan(operand.values.positions(operand.node, wanted)), "Logical")
+    is_unmatched = np.isnan(operand.values.positions(operand.node, wanted))
+    return Values(1.0 - is_unmatched, "Logical")
 
 
 def _logic(call: Node, *operands: _Operand) -> Values:
@@ -213,7 +227,9 @@ def _ifelse(call: Node, test: _Operand, yes: _Operand, no: _Operand) -> Values:
 
 
 def _factor(call: Node, operand: _Operand) -> Values:
-    if (stated := functions.bound(call).get("levels")) is None:
+    arguments_by_name = functions.bound(call)
+    stated = arguments_by_name.get("levels")
+    if stated is None:
         return operand.values.as_category(operand.node)
     return _labelled(call, operand.values.positions(operand.node, functions.literals(stated)))
 

@@ -2,8 +2,11 @@
 
 A site builds it once from its table, and computes every sum of the study from it. Rows narrow in two steps: of 100
 *offered* rows, 80 may be *eligible* by the subset ``age >= 18``, and the 75 of these without a missing value are
-*analysed*. The survey of tables sees only the analysed rows too, since the difference between its sums and the model's
-would otherwise show the incomplete ones. Columns and variables are found by their *keys*, their normalised spellings.
+*analysed*. The *survey*, the summary of columns that a site sends before round 1, covers only the analysed rows too.
+The difference between its sums and the model's would otherwise reveal the incomplete ones.
+
+The *selection* lists the expressions that the study computes. Columns and variables are found by their *keys*, their
+normalised spellings.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -33,7 +36,7 @@ class Family(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Consent:
-    """The permissions in a site's policy. The defaults are those of a client that the job starts."""
+    """The permissions in a site's policy. The defaults allow all, for a job's own clients, which have no policy."""
 
     min_cell: int = 1
     """The fewest patients that a group may have."""
@@ -63,7 +66,7 @@ class Frame:
     eligible: int
     """The number of rows in the subset, complete or not."""
     missing: tuple[int, ...]
-    """For each of `Selection.required`: the number of eligible rows in which it is missing."""
+    """For each expression that a complete row needs: the number of eligible rows in which it is missing."""
     undefined: tuple[int, ...]
     """The part of `missing` in which all columns have values, as with the logarithm of a negative number."""
     columns: Mapping[str, Values]
@@ -94,14 +97,15 @@ class Frame:
         def compute() -> Any:
             values = self.values[variable.key]
             positions = values.positions(variable, levels)
-            if (np.isnan(positions) & ~np.isnan(values.data)).any():
+            has_unknown_level = np.isnan(positions) & ~np.isnan(values.data)
+            if has_unknown_level.any():
                 raise FormulaError(f"{variable.text} has a value that the survey lacks; start a new job")
             return np.nan_to_num(positions, nan=-1).astype(np.int32)
 
         return self.once(("codes", variable.key, levels), compute)
 
     def has_rare_level(self, variable: Node) -> bool:
-        """Return whether fewer patients than the site allows have some value of a variable."""
+        """Return whether some value of a variable occurs in fewer than ``min_cell`` patients."""
         data = self.values[variable.key].data
         is_known = ~np.isnan(data)
         counts = patients_by_value(data[is_known], patients_of(self.patients, is_known))
@@ -148,7 +152,8 @@ def model_frame(
         is_missing = np.isnan(required.data)
         if formula.start and formula.time and node.key == formula.time.key:
             # R's Surv() makes a stop that is not after its start a missing value.
-            is_missing |= values[formula.start.key].numbers(formula.start) >= required.numbers(node)
+            starts = values[formula.start.key].numbers(formula.start)
+            is_missing |= starts >= required.numbers(node)
         excluded = np.flatnonzero(is_missing & is_eligible)
         is_analysed[excluded] = False
         lacks_a_cell = np.any([np.isnan(all_columns[key].data[excluded]) for key in node.columns], axis=0)
@@ -207,4 +212,5 @@ def _clusters(cluster: Node | None, groups: Mapping[str, Values], rows: Any) -> 
     codes = groups[name_key(cluster.name)].data[rows] if cluster.columns else np.zeros(len(rows))
     # Numbered by their first rows, so that the order of sums does not depend on how a file was saved.
     _, first_rows, cluster_of_row = np.unique(codes, return_index=True, return_inverse=True)
-    return np.argsort(np.argsort(first_rows))[cluster_of_row]
+    rank_by_first_row = np.argsort(np.argsort(first_rows))
+    return rank_by_first_row[cluster_of_row]

@@ -9,7 +9,7 @@ With the arms a and b, the formula ``~ arm * age`` has four columns::
 A `Column` is a product, and a `Factor` is one of its operands. A *contrast* is a level that is compared with the first,
 the reference. A `Design` lists the columns, and is the same at the aggregator and all sites. A site computes their
 values from its *frame*, its analysed rows, in blocks and anew in each round. Its memory then follows the size of its
-file, and not the number of categories.
+file, and not the number of categories. In a formula, ``ns()`` is a natural spline, and ``.site`` is the site of a row.
 """
 
 import math
@@ -63,7 +63,8 @@ class Factor(NamedTuple):
             return frame.codes(variable, self.levels)[rows] == self.position
         if variable.is_call("ns"):
             spline = partial(natural_spline, frame.numbers(variable), knots(variable))
-            return frame.once(("spline", variable.key), spline)[self.position, rows]
+            basis = frame.once(("spline", variable.key), spline)  # cached for later rounds
+            return basis[self.position, rows]
         return frame.numbers(variable)[rows]
 
 
@@ -128,7 +129,7 @@ class Design:
 
     def matrix(self, frame: Frame, rows: Any = slice(None)) -> Floats:
         """Return the standardised values of some rows, as ``(rows, columns)``."""
-        x = np.empty((len(self), len(frame.rows[rows])))
+        x = np.empty((len(self), len(frame.rows[rows])))  # transposed, so that each column is contiguous
         for position, column in enumerate(self.columns):
             out = x[position]
             out[:] = column.factors[0].values(frame, rows) if column.factors else 1.0
@@ -140,12 +141,16 @@ class Design:
 
     def offset(self, frame: Frame) -> Floats:
         """Return the sum of the offsets in each row."""
-        return frame.once(("offset", self.offsets), lambda: sum(map(frame.numbers, self.offsets), np.zeros(len(frame))))
+
+        def total() -> Floats:
+            return sum((frame.numbers(offset) for offset in self.offsets), start=np.zeros(len(frame)))
+
+        return frame.once(("offset", self.offsets), total)
 
     def predictors(self, frame: Frame, coefficients: Floats) -> Floats:
         """Return the linear predictor of each row, with its offset."""
         by_block = (x @ coefficients for _, x in self.blocks(frame))
-        return np.concatenate([np.zeros(0), *by_block]) + self.offset(frame)
+        return np.concatenate([np.zeros(0), *by_block]) + self.offset(frame)  # a site without rows has no block
 
 
 def coded_columns(
@@ -153,14 +158,16 @@ def coded_columns(
 ) -> tuple[Column, ...]:
     """Return the columns of some terms, without the intercept; raise `FormulaError` if they are too many.
 
-    A factor has a column for each level but the first if the rest of its term is part of an earlier one, and otherwise
-    for each level (Chambers and Hastie, "Statistical Models in S", 1992, section 2.4.1).
+    A category has a column for each level but the first if the rest of its term is part of an earlier one, and
+    otherwise for each level (Chambers and Hastie, "Statistical Models in S", 1992, section 2.4.1). So ``arm:age`` has
+    only ``arm=b:age`` after the term ``age``, and also ``arm=a:age`` without it.
 
     Args:
         terms: The terms in R's order, with the main effects first.
-        levels: The levels of each variable that is a factor, by its key.
-        has_intercept: Without one, the first factor has a column for each level.
-        worded: Keys of the numbers that stand for yes and no. As a contrast, they keep their plain name.
+        levels: The levels of each categorical variable, by its key, which is its normalised spelling.
+        has_intercept: Without one, the first category has a column for each level.
+        worded: Keys of the variables whose 1 and 0 are yes and no in the files. As a contrast, such a column is named
+            ``smoker``, and not ``smoker=yes``.
     """
     columns: list[Column] = []
     earlier_terms: list[set[str]] = [set()]
@@ -171,7 +178,8 @@ def coded_columns(
         for variable in term:
             rest_of_term = keys - {variable.key}
             is_contrast = any(rest_of_term <= earlier for earlier in earlier_terms)
-            if not spans_constant and (variable.key in levels or variable.key in worded):
+            is_categorical = variable.key in levels or variable.key in worded
+            if is_categorical and not spans_constant:  # its levels together take the place of the intercept
                 is_contrast = False
                 spans_constant = True
             variable_levels = levels.get(variable.key) or ()
@@ -189,7 +197,7 @@ def coded_columns(
 def _factors(variable: Node, levels: Levels, *, is_contrast: bool) -> list[Factor]:
     if not levels:
         count = len(knots(variable)) - 1 if variable.is_call("ns") else 1
-        return [Factor(variable, (), position) for position in range(count)]
+        return [Factor(variable, position=position) for position in range(count)]
     # A single level keeps its constant column, so that the result says why the term has no estimate.
     is_contrast = is_contrast and len(levels) > 1
     first = 1 if is_contrast else 0

@@ -4,6 +4,9 @@ In round 1, each site tells the *levels* of a categorical outcome, or the *codes
 from those of all sites. The codes 0 and 1 give a logistic model, and other numbers a linear one. Of two levels, the
 second is the event. The codes 1 and 2 are refused unless the parameter ``positive`` names the event, except in
 ``Surv()``, where R takes the 2.
+
+The *selection* has the study's formula and parameters, and a *frame* has a site's analysed rows. A *key* is a
+normalised spelling, in which yes and no are 1 and 0.
 """
 
 from collections.abc import Collection
@@ -39,11 +42,16 @@ class Outcome:
     """The levels that count as 1, while the others count as 0."""
 
     def values(self, frame: Frame) -> Floats:
-        """Return the numbers; 1 and 0; or for an ordinal model, positions in `levels`."""
+        """Return each row's outcome: its number, 1 or 0 for an event, or in an ordinal model its level's position."""
         if not self.levels:
             return frame.numbers(self.variable)
         by_level = np.isin(self.levels, self.events) if self.events else np.arange(len(self.levels))
-        return frame.once(self, lambda: by_level.astype(float)[frame.codes(self.variable, self.levels)])
+
+        def by_row() -> Floats:
+            level_of_row = frame.codes(self.variable, self.levels)
+            return np.asarray(by_level.astype(float)[level_of_row])
+
+        return frame.once(self, by_row)  # cached for later rounds
 
 
 def outcome_codes(frame: Frame) -> Floats:
@@ -106,7 +114,7 @@ def _events(selection: Selection, levels: Levels) -> Levels:
     elif is_survival and len(levels) == 2 and by_key.keys() == {"1", "2"}:
         positive = ["2"]
     elif not is_survival and len(levels) <= 2:
-        positive = list(by_key)[1:]
+        positive = list(by_key)[1:]  # the second level, if there is one
     else:
         alternatives = "" if is_survival else ", leave some out with a subset, or use the model ordinal"
         raise FormulaError(f"{problem}; list those that count as the event in positive{alternatives}")
@@ -121,12 +129,14 @@ def _events(selection: Selection, levels: Levels) -> Levels:
 
 def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
     """Return an outcome with ordered levels. Numbers have an order, but that of words must be stated."""
-    if levels is None or (source_column(variable) and not all(map(is_number, levels))):
+    has_no_stated_order = bool(source_column(variable))  # as in grade or ordered(grade), without levels
+    is_numeric = all(map(is_number, levels or ()))
+    if levels is None or (has_no_stated_order and not is_numeric):
         name = next((node for node in variable.walk() if node.kind == "Column"), variable).text
         remedy = f'state its order, as in ordered({name}, levels = c("low", "middle", "high"))'
         raise FormulaError(f"the outcome {variable.text} has {shortened(levels or ['no levels'], 8)}; {remedy}")
     if len(levels) < 3:
         raise FormulaError(f"the outcome {variable.text} has only {len(levels)} values; use the model logistic")
-    # The survey puts a level of data.parameters.reference first.
-    is_sorted = source_column(variable) and not variable.is_call("relevel")
-    return Outcome(variable, ORDINAL, in_order(levels) if is_sorted else levels)
+    if has_no_stated_order and not variable.is_call("relevel"):
+        levels = in_order(levels)  # by value, since data.parameters.reference may have moved one to the front
+    return Outcome(variable, ORDINAL, levels)

@@ -20,13 +20,15 @@ _FOR_PREDICTIONS: Final = (
     "missing",
 )
 _HARMLESS: Final = {"heldOut": 0, "missing": "Drop"}
+"""Values that only state what a study does anyway."""
 
 
 def contradictions(parameters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the name and the message of each contradicting parameter, spelled as in a manifest."""
     for name in _FOR_PREDICTIONS:
-        if parameters.get(name) not in (None, _HARMLESS.get(name)):
+        value = parameters.get(name)
+        if value is not None and value != _HARMLESS.get(name):
             remedy = "move it to strategy.parameters" if name == "positive" else "remove it"
             yield name, f"a formula names the outcome and uses all complete rows; {remedy}"
-    if parameters.get("user") is not None:
+    if parameters.get("user") is not None:  # the column by which one file is divided among clients
         yield "user", "does not work with a formula; remove it, and give each site a file of its own"

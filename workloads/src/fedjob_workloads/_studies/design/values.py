@@ -60,7 +60,11 @@ class Values:
         return Values(codes, "Category", tuple(map(value_key, numbers.tolist())), self.is_worded)
 
     def positions(self, node: Node, names: Sequence[float | str]) -> Floats:
-        """Return each row's position among some values; NaN if it is missing, or has any other value."""
+        """Return each row's position among some values; NaN if it is missing, or has any other value.
+
+        A site with both Y and N reads them as 1 and 0, while a site with only Y keeps the letter. So a letter may have
+        to match a number, in either direction. ``key_among("y", keys)`` gives ``"1"`` if the keys have only that.
+        """
         category = self.as_category(node)
         local_keys = set(category.levels)
         wanted = {value_key(name): position for position, name in enumerate(names)}
@@ -73,11 +77,15 @@ class Values:
         return category.mapped(by_level)
 
     def _wanted_letters(self, wanted: dict[str, int], local_keys: set[str]) -> dict[str, int]:
-        """Give the position of a wanted letter such as Y to this site's 1, unless it may be a code beside numbers."""
+        """Return the positions of wanted letters by this site's keys: Y and N give ``{"1": 0, "0": 1}``.
+
+        If other numbers are wanted too, as in Y, 2 and 3, a site's 1 counts as Y only if its file has a word for it.
+        """
         has_codes = any(map(is_number, wanted.keys() - {NO, YES}))
         positions = {}
         for key, position in wanted.items():
-            if self.is_worded or (key in ("y", "n") and not has_codes):
+            is_yes_or_no = key in ("y", "n") and not has_codes
+            if self.is_worded or is_yes_or_no:
                 positions[key_among(key, local_keys)] = position
         return positions
 
@@ -87,4 +95,4 @@ class Values:
             return set()
         if self.is_worded:
             return wanted
-        return wanted - local_keys
+        return wanted - local_keys  # if this site's file has both Y and 1, they are different values

@@ -1,8 +1,10 @@
 """Draft a study for a federation, for ``fedjob init --federation --formula`` and `Federation.job`.
 
-No file can be read. The draft relies on the *catalogue*, in which each site lists its columns with their common values;
-a *comparison* has the job so far beside it. Notes tell the user which model and event the study will choose, where the
-catalogue shows that.
+No file can be read. The draft relies on the *catalogue* of *offers*, in which each site lists its columns with their
+common values. A *comparison* holds the manifest against them, and is made anew when the manifest's columns change.
+Notes tell the user which model and event the study will choose, where the catalogue shows that.
+
+The study's *selection* has the columns that it uses, each by its *key*: the name without differences of spelling.
 """
 
 from collections.abc import Iterator
@@ -48,7 +50,8 @@ def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDr
 
     comparison = CatalogueComparison(job, source.offers)
     selection = study.selection()
-    notes += ignore_partial_columns(document["spec"], comparison, named=selection.read | selection.grouping)
+    named_in_study = selection.read | selection.grouping
+    notes += ignore_partial_columns(document["spec"], comparison, named=named_in_study)  # which only some sites have
 
     comparison = CatalogueComparison(check_document(document), source.offers)
     comparison.check_columns()
@@ -64,7 +67,8 @@ def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> l
     """Choose model and event as the study's first round will, if the catalogue has the values of the outcome."""
     selection = study.selection()
     variable = selection.formula.outcome
-    if variable.kind != "Column" or "reference" in comparison.config.data.parameters:
+    may_be_reordered = "reference" in comparison.config.data.parameters
+    if variable.kind != "Column" or may_be_reordered:
         return []
     key = name_key(variable.name)
     column = comparison.columns.get(key, {})
@@ -73,7 +77,8 @@ def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> l
         return []
     if study.subset and len(values) > 2:  # the subset may leave only two of them
         return []
-    is_factor = is_textual(column) or key in listed_keys(comparison.config, "categorical") or key not in selection.plain
+    is_made_categorical = key in listed_keys(comparison.config, "categorical") or key not in selection.plain
+    is_factor = is_textual(column) or is_made_categorical
     levels = tuple(values) if is_factor else None
     # Among numbers, only 0, 1 and 2 can code an event.
     codes = list(values) if set(values) <= {"0", "1", "2"} else ["other"]
@@ -92,7 +97,8 @@ def _declarations(study: StudyParameters, comparison: CatalogueComparison) -> It
     """Yield the entry of ``privacy.columns`` for each column that the study uses."""
     config = comparison.config
     columns = comparison.columns
-    selection = study.selection(used_columns(config, columns) - listed_keys(config, *OUTCOME))
+    columns_of_dot = used_columns(config, columns) - listed_keys(config, *OUTCOME)  # as in y ~ .
+    selection = study.selection(columns_of_dot)
     factors = factor_keys(selection, config, columns)
     for key in in_order(selection.surveyed & columns.keys()):
         column = columns[key]

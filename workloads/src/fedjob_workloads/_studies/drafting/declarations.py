@@ -1,8 +1,9 @@
 """Find the columns that a federation's study has to declare in ``privacy.columns``.
 
 Under secure aggregation no site tells its columns, so the manifest lists them, and for each *factor* (a categorical
-column) also its values. Drafts and the check of a manifest take both from the federation's catalogue. A column's *key*
-is its name without differences of spelling.
+column) also its values. Drafts and the check of a manifest take both from ``columns``, which the sites have published
+to the federation. A column's *key* is its name without differences of spelling, and ``selection.surveyed`` has the keys
+of those that the study's variables read.
 """
 
 import json
@@ -31,7 +32,7 @@ def factor_keys(selection: Selection, config: ClientConfig, columns: Columns) ->
 def missing_declarations(study: StudyParameters, config: ClientConfig, columns: Columns) -> Iterator[str]:
     """Yield the entries that a job's ``privacy.columns`` lacks, as they would be written there."""
     declared = declared_categories(config)
-    selection = study.selection(declared)
+    selection = study.selection(declared)  # the dot of y ~ . stands for the declared columns
     factors = factor_keys(selection, config, columns)
     for key in sorted(selection.surveyed & columns.keys()):
         column = columns[key]
@@ -39,7 +40,7 @@ def missing_declarations(study: StudyParameters, config: ClientConfig, columns: 
             continue
         entry: dict[str, Any] = {"name": name_of(column)}
         if key in factors:
-            entry["categories"] = all_values(column) or ["…"]
+            entry["categories"] = all_values(column) or ["…"]  # for the user to fill in
             is_declared = bool(declared.get(key))
         else:
             is_declared = key in declared

@@ -34,7 +34,8 @@ def formula_document(request: TablesRequest, sites: int) -> tuple[dict[str, Any]
     if study.model is None and _has_ordered_outcome(study):
         parameters["model"] = ORDINAL
     can_compare_sites = sites > 1 and not client_privacy(spec)
-    if "site_estimates" not in study.model_fields_set and can_compare_sites and has_single_effect(study):
+    user_has_decided = "site_estimates" in study.model_fields_set
+    if not user_has_decided and can_compare_sites and has_single_effect(study):
         parameters["siteEstimates"] = True
         notes.append(f"siteEstimates is set, so the report also has the effect of {study.by} at each site")
     return document, notes, study
@@ -46,7 +47,7 @@ def _stated_document(request: TablesRequest) -> dict[str, Any]:
     options = {**request.study, "model": request.model, "positive": positive}
     parameters = {name: value for name, value in options.items() if value is not None}
     head = {"rounds": ROUNDS, "model": {"name": "none"}, "strategy": {"name": STUDY, "parameters": parameters}}
-    return table_document(replace(request, parameters=data_parameters), head, {})
+    return table_document(replace(request, parameters=data_parameters), head=head, tail={})
 
 
 def _check(spec: FederatedJobSpec) -> None:
@@ -67,12 +68,15 @@ def has_single_effect(study: StudyParameters) -> bool:
     by = study.selection().by
     if by is None:
         return False
-    terms = study.selection(by.columns).formula.terms
+    terms = study.selection(by.columns).formula.terms  # with the dot of y ~ . standing for that column
     terms_with_by = [term for term in terms if any(by.columns & variable.columns for variable in term)]
     variables = [variable for term in terms_with_by for variable in term]
     if len(variables) != 1:
         return False
-    return variables[0].key == by.key or (is_plain(by) and is_plain(variables[0]))
+    (variable,) = variables
+    if variable.key == by.key:
+        return True
+    return is_plain(by) and is_plain(variable)  # factor(arm) is still the effect of arm, but log(dose) not that of dose
 
 
 def _has_ordered_outcome(study: StudyParameters) -> bool:

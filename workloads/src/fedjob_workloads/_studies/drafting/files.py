@@ -2,6 +2,9 @@
 
 A *rehearsal* reads the files as the job would. It includes the *census*, a study's first round, which counts the rows
 and chooses the model and the event. The draft's notes tell the user these results before the job runs.
+
+The rehearsal's *survey* has each site's summary of its columns. A private job gets no such summaries, so its manifest
+has to *declare* the columns and their values. A *key* is a name without differences of spelling.
 """
 
 from typing import Any
@@ -34,7 +37,7 @@ def draft_study(request: TablesRequest) -> Draft:
         if not has_declared_columns:
             notes += _declare_columns(document["spec"], rehearsal.survey)
         check_privacy(document)
-        rehearsal = with_workload_errors(job, rehearsal)
+        rehearsal = with_workload_errors(job, rehearsal)  # such as too few sites with rows for secure aggregation
     if census := rehearsal.census:
         outcome_notes = _outcome_notes(study, census, rehearsal.survey)
         notes = [_model_note(study, census), *outcome_notes, _rows_note(census), *notes]
@@ -48,8 +51,9 @@ def _declare_columns(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
     for key, column in by_column(survey.sites).items():
         summaries = column.values()
         kinds = {summary.kind for summary in summaries}
-        is_unused = all(Sign.UNUSED in (summary.signs or ()) for summary in summaries)
-        if kinds & UNUSABLE or is_unused:
+        is_unused = all(Sign.UNUSED in (summary.signs or ()) for summary in summaries)  # empty at every site
+        is_unusable = bool(kinds & UNUSABLE)  # dates, identifiers or free text at some site
+        if is_unusable or is_unused:
             continue
         name = next((summary.name for summary in summaries if name_key(summary.name) == key), key)
         if Kind.CATEGORY not in kinds:
@@ -107,7 +111,7 @@ def _outcome_level_names(census: StudyResult, survey: TableSurvey) -> dict[str, 
 
 
 def _rows_note(census: StudyResult) -> str:
-    flow = census.flow
+    flow = census.flow  # the numbers of rows: offered by the sites, eligible by the subset, and analysed
     losses = []
     if outside := flow.offered - flow.eligible:
         losses.append(f"{outside} outside the subset")

@@ -1,7 +1,9 @@
 """Word the warnings about sites that differ in a study's subset, dates or computed terms.
 
 Each of these is an *input*, and a *flag* such as ``2/far`` says that a site stands out in the input at position 2.
-The operator adds the warnings to those of the survey. Reports print them, so they quote only the study, and no data.
+Flags follow from a site's *outline*, its rounded quartiles and hashes of common values. A *coding*, such as (1, 2), is
+the first and last code of a column. The operator adds the warnings to those that compare the sites' columns before
+round 1. Reports print them, so they quote only the study, and no data.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,15 +20,16 @@ from fedjob_workloads._studies.survival.advice import competing_events
 
 
 def plain_findings(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]) -> Findings:
-    """Compare the outlines of sites, which are given by name."""
+    """Without secure aggregation: compare the outlines, which are given by the names of their sites."""
     flagged = sites_by_flag(inputs, sites)
     return described(inputs, {flag: shortened(names, 5) for flag, names in flagged.items()})
 
 
 def masked_findings(inputs: Sequence[StudyInput], counts: Mapping[str, int]) -> Findings:
-    """Return the findings, given the number of sites that have raised each flag."""
+    """With secure aggregation: return the findings, given the number of sites that have raised each flag."""
     sites = {flag: SOME_SITE for flag, count in counts.items() if count}
     for position in range(len(inputs)):
+        # Sites with the same mistake pull the totals towards themselves, so two that are nearly far count as far.
         if counts[flag_name(position, InputFlag.NEARLY_FAR)] > 1:
             sites[flag_name(position, InputFlag.FAR)] = SOME_SITE
     return described(inputs, sites)
@@ -51,27 +54,30 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
 
 
 def _input_warnings(study_input: StudyInput, position: int, sites: Mapping[str, str]) -> Iterator[str]:
-    def having(flag: InputFlag | tuple[int, int]) -> str:
+    def sites_with(flag: InputFlag | tuple[int, int]) -> str:
         return sites.get(flag_name(position, flag), "")
 
     name = repr(study_input.name)
-    if where := having(InputFlag.MISSING_CODE):
+    if where := sites_with(InputFlag.MISSING_CODE):
         yield _warnings.missing_code(where, name)
-    if where := having(InputFlag.PLACEHOLDER_DATE):
+    if where := sites_with(InputFlag.PLACEHOLDER_DATE):
         problem = "has a date such as 1900-01-01 or 9999-12-31 that stands out from all its others"
         yield f"{where}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
-    if where := having(InputFlag.CONSTANT):
+    if where := sites_with(InputFlag.CONSTANT):
         yield f"{where}: column {name} is constant there; if its value stands for a gap, {_AS_GAP}"
-    if having(InputFlag.CENSORED_CODES):
+    if sites_with(InputFlag.CENSORED_CODES):
         yield competing_events(study_input.name)
-    codings = {coding: having(coding).replace(SOME_SITE, "one or more sites") for coding in CODINGS if having(coding)}
+    codings = {}
+    for coding in CODINGS:
+        if where := sites_with(coding):
+            codings[coding] = where.replace(SOME_SITE, "one or more sites")  # avoids "at at least one site"
     if line := _warnings.other_codes(name, codings):
         yield line
-    elif where := having(InputFlag.OTHER_SPELLING):
+    elif where := sites_with(InputFlag.OTHER_SPELLING):
         values = shortened([*map(repr, study_input.named_values)], 5)
         problem = f"lacks a value that the subset names ({values}), and has one that other sites lack"
         yield f"{where}: column {name} {problem}; if they mean the same, spell them alike with {RECODE}"
-    elif where := having(InputFlag.FAR):
+    elif where := sites_with(InputFlag.FAR):
         problem = f"{where}: {_subject(study_input)} has a median far from that of the others"
         if study_input.kind is InputKind.SUBSET_COLUMN:
             yield f"{problem} before the subset applies; {CHECK_UNIT}"

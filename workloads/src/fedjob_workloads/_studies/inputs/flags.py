@@ -2,7 +2,10 @@
 
 A site's *outline* has rounded quartiles and hashes of common values for each such *input*. A *flag* names one finding
 about the input at a position, as in ``2/far``. Without secure aggregation, the operator calls `sites_by_flag` with all
-outlines. With it, each site calls `flags_against_totals`.
+outlines. With it, each site calls `flags_against_totals`. The *usual* figures are those that a site is compared with.
+
+The *subset* is a condition that *keeps* some of the rows that a site *offers*. A *coding*, such as (1, 2), is the first
+and last code of a column.
 
 A server may invent the totals. So a flag depends only on the outline, and no totals make a function here fail.
 """
@@ -30,6 +33,7 @@ OTHER_SHARE: Final = "other_share"
 """The flag of a site that keeps a very different share of its rows."""
 SHARE_DIFFERENCE: Final = 0.2
 SHARE_ODDS_RATIO: Final = 10.0
+"""Two shares are very different if they reach both this odds ratio and `SHARE_DIFFERENCE`."""
 _NORMAL_RANGE: Final = 1.349
 """The interquartile range of the standard normal distribution."""
 _EFFICIENCY: Final = 0.5
@@ -68,7 +72,7 @@ def flags_against_totals(site: SiteOutline, pooled: PooledOutline) -> list[str]:
     """Return the flags of a site that compares itself with all other sites together."""
     rows = KeptRows(pooled.rows.kept - site.rows.kept, pooled.rows.offered - site.rows.offered)
     pairs = zip(pooled.inputs, site.inputs, strict=True)
-    quartiles = [_without(total.quartiles, outline.quartiles) for total, outline in pairs]
+    quartiles = [_of_other_sites(total.quartiles, outline.quartiles) for total, outline in pairs]
     return [*_site_flags(site, pooled, rows, quartiles)]
 
 
@@ -115,14 +119,15 @@ def _differences(
         yield InputFlag.OTHER_SPELLING
     if usual is None:
         return
-    if outline.is_constant and abs(usual.median) > usual.interquartile_range:  # a rare count is 0 by chance
+    is_clearly_nonzero = abs(usual.median) > usual.interquartile_range
+    if outline.is_constant and is_clearly_nonzero:  # a count that is mostly 0 may be constant at a site by chance
         yield InputFlag.CONSTANT
     if outline.quartiles and _have_other_medians(outline.quartiles, usual):
         here = _as_sample(outline.quartiles)
         elsewhere = _as_sample(usual)
         if is_far(here, elsewhere, is_time=pooled.input.is_time):
             yield InputFlag.FAR
-        elif is_far(here, elsewhere, NEARLY_FAR, is_time=pooled.input.is_time):
+        elif is_far(here, elsewhere, share=NEARLY_FAR, is_time=pooled.input.is_time):
             yield InputFlag.NEARLY_FAR
 
 
@@ -134,16 +139,17 @@ def _have_other_medians(first: Quartiles, second: Quartiles) -> bool:
 
 def _has_other_spelling(outline: InputOutline, pooled: PooledInput) -> bool:
     """Return whether a site lacks a value that the subset names, and has one that may stand for it."""
-    sites = pooled.sites_by_value
-    if len(outline.common_values) == 1 and sum(sites.values()) == pooled.sites_with_values:
-        return False  # one value at each site describes the sites, as their names do
-    with_named = max((sites.get(value, 0) for value in outline.lacking_values), default=0)
+    sites_by_value = pooled.sites_by_value
+    has_one_value_per_site = sum(sites_by_value.values()) == pooled.sites_with_values
+    if len(outline.common_values) == 1 and has_one_value_per_site:
+        return False  # a column such as the site's region is meant to differ
+    sites_with_named = max((sites_by_value.get(value, 0) for value in outline.lacking_values), default=0)
     unnamed = {*outline.common_values} - {*map(value_hash, pooled.input.named_values)}
-    if not with_named or not unnamed:
+    if not sites_with_named or not unnamed:
         return False
-    with_unnamed = min(sites.get(value, 0) for value in unnamed)
-    # A site has only one of two spellings, and most sites have one.
-    return pooled.sites_with_values / 2 < with_named + with_unnamed <= pooled.sites_with_values
+    sites_with_unnamed = min(sites_by_value.get(value, 0) for value in unnamed)
+    # If F and female are two spellings of one value, then most sites have one of them, and none has both.
+    return pooled.sites_with_values / 2 < sites_with_named + sites_with_unnamed <= pooled.sites_with_values
 
 
 def _keeps_other_share(here: KeptRows, elsewhere: KeptRows) -> bool:
@@ -168,17 +174,18 @@ def _as_sample(quartiles: Quartiles) -> Sample:
     return Sample(rows, quartiles.median, quartiles.interquartile_range / _NORMAL_RANGE)
 
 
-def _without(total: Quartiles | None, part: Quartiles | None) -> Quartiles | None:
+def _of_other_sites(total: Quartiles | None, part: Quartiles | None) -> Quartiles | None:
     if total is None or part is None:
         return total
     return mean_quartiles(
-        total.patients - part.patients,
-        total.patients * total.median - part.patients * part.median,
-        total.patients * total.interquartile_range - part.patients * part.interquartile_range,
+        patients=total.patients - part.patients,
+        sum_of_medians=total.patients * total.median - part.patients * part.median,
+        sum_of_ranges=total.patients * total.interquartile_range - part.patients * part.interquartile_range,
     )
 
 
 def _usual_quartiles(outlines: Sequence[InputOutline]) -> Quartiles | None:
+    """Return the median over the sites, or the first of one or two. Small sites count only if there are no others."""
     sites = [outline.quartiles for outline in outlines if outline.quartiles]
     sites = [site for site in sites if site.patients >= ENOUGH_ROWS] or sites
     if len(sites) <= 2:
@@ -190,7 +197,7 @@ def _usual_quartiles(outlines: Sequence[InputOutline]) -> Quartiles | None:
 def _usual_rows(sites: Sequence[KeptRows]) -> KeptRows:
     sites = [site for site in sites if site.offered >= ENOUGH_ROWS]
     if len(sites) <= 2:
-        return next(iter(sites), KeptRows(0, 0))
+        return next(iter(sites), KeptRows(kept=0, offered=0))
     offered = _size_of_median_site([site.offered for site in sites])
     share = median(site.kept / site.offered for site in sites)
     return KeptRows(math.ceil(share * offered), offered)

@@ -1,10 +1,12 @@
 """The two exchanges that compare a study's subset, dates and computed terms between the sites.
 
-The operator runs them after the survey. Each site describes these *inputs* in an *outline*, of rounded quartiles and
-flags. Without secure aggregation, `InputSurvey` collects the outlines and compares them. With it, the operator sees
-only their totals, so in `InputComparison` each site compares itself with these, and adds its flags to a second sum.
+The operator runs them after the *survey*, which compares the sites' columns before round 1. Each site describes these
+*inputs* in an *outline*, of rounded quartiles and flags. Without secure aggregation, `InputSurvey` collects the
+outlines and compares them. With it, answers are *masked* and the operator sees only their totals. So in
+`InputComparison` each site compares itself with these, and adds its flags to a second sum.
 
-They are apart from the survey, so that they change neither its sealed sums nor the model's preparation.
+In each exchange, `ask` names the values to send, `contribute` computes them at a site, and `update` reads the totals.
+They are apart from the survey, so that they change neither its sums nor the encoding of rows that follows from them.
 """
 
 from collections.abc import Mapping, Sequence
@@ -60,7 +62,7 @@ class InputSurvey(SurveyCheck[AskedInputs]):
     omission = _OMISSION
     question_type = AskedInputs
     answer_type = SiteOutline
-    max_clients = 8
+    max_clients = 8  # in one response of a process with many clients, since outlines are large
 
     study: StudyParameters | None = None
     site_names: Mapping[int, str] = field(default_factory=dict)
@@ -77,11 +79,11 @@ class InputSurvey(SurveyCheck[AskedInputs]):
             if study_input.kind is InputKind.SUBSET_COLUMN:
                 is_needed = True
             elif study_input.kind is InputKind.TERM:
-                is_needed = node.columns.isdisjoint(far_columns)  # one mistake draws one warning
+                is_needed = node.columns.isdisjoint(far_columns)  # a column in another unit has its warning already
             elif study_input.kind is InputKind.EVENT:
-                is_needed = node.columns <= numeric
-            else:
-                is_needed = node.columns.isdisjoint(surveyed)  # a surveyed column has no dates
+                is_needed = node.columns <= numeric  # as in status == 2, where other codes count as censored
+            else:  # a possible date or duration
+                is_needed = node.columns.isdisjoint(surveyed)  # the survey keeps only columns without dates
             if is_needed:
                 inputs.append(study_input)
         return AskedInputs(inputs=tuple(inputs)) if inputs else None
@@ -153,8 +155,8 @@ class InputComparison(SurveyCheck[PooledOutline]):
         inputs = _inputs(state)
         outline = site.outline(inputs)
         flags = flags_against_totals(outline, state.question)
-        if not outline.is_partition:
-            # Together with another site, being nearly far draws the job's warning.
+        if not outline.is_partition:  # sites that divide one file differ by design
+            # The job warns if two sites are nearly far. This site cannot see the other, so it always tells its owner.
             logged = {flag.replace(InputFlag.NEARLY_FAR, InputFlag.FAR): THIS_SITE for flag in flags}
             site.tell_owner(self.title, described(inputs, logged).warnings)
         return {EXAMPLES: outline.analysed, **dict.fromkeys(flags, 1)}

@@ -3,6 +3,9 @@
 An *outline* describes a study's subset, dates and computed terms at one site. Under secure aggregation, only sums of
 outlines are known. Quartiles cannot be added, so each site weights its own by its patients: medians of 70 for 100
 patients and 80 for 300 give the pooled figure 77.5. A common value adds 1 to a counter that its hash selects.
+
+The subset *keeps* some of the rows that a site *offers*. An *input* is one column or expression of the outline, and its
+*named values* are those that the subset tests, such as F in ``sex == "F"``.
 """
 
 from collections import Counter
@@ -19,7 +22,7 @@ from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message
 
 _HASHES_PER_SUM: Final = 8
 _BITS_PER_HASH: Final = 24
-"""Several counts of sites share one sum of 256 bits, so that a long subset fits into a member's answer."""
+"""Several counts of sites share one sum of 256 bits, so that a subset of many columns fits into a site's answer."""
 
 
 class PooledInput(Message):
@@ -53,7 +56,7 @@ def outline_layout(inputs: Sequence[StudyInput]) -> list[str]:
 def outline_sums(site: SiteOutline) -> dict[str, int]:
     """Return a site's part of the vector."""
     sums = Counter[str]()
-    if site.rows.kept:  # the census warns of a site that keeps none
+    if site.rows.kept:  # a site that keeps none gets its own warning in round 1
         sums.update(kept=site.rows.kept, offered=site.rows.offered)
     for position, outline in enumerate(site.inputs):
         if quartiles := outline.quartiles:
@@ -70,7 +73,7 @@ def outline_sums(site: SiteOutline) -> dict[str, int]:
 def pooled_outline(inputs: Sequence[StudyInput], totals: Mapping[str, int]) -> PooledOutline:
     """Read the total of the vectors."""
     sums = Counter(totals)
-    rows = KeptRows(_count(sums["kept"]), _count(sums["offered"]))
+    rows = KeptRows(_clamped_count(sums["kept"]), _clamped_count(sums["offered"]))
     pooled = (_pooled_input(study_input, position, sums) for position, study_input in enumerate(inputs))
     return PooledOutline(rows=rows, inputs=tuple(pooled))
 
@@ -88,28 +91,30 @@ def mean_quartiles(patients: int, sum_of_medians: float, sum_of_ranges: float) -
 
 def _pooled_input(study_input: StudyInput, position: int, sums: Counter[str]) -> PooledInput:
     sites_by_value = {}
-    for value in range(VALUE_HASHES if study_input.named_values else 0):
-        name, shift = _place_of_value(position, value)
-        if sites := (sums[name] >> shift) % (1 << _BITS_PER_HASH):
-            sites_by_value[value] = sites
+    if study_input.named_values:
+        for value in range(VALUE_HASHES):
+            name, shift = _place_of_value(position, value)
+            if sites := (sums[name] >> shift) % (1 << _BITS_PER_HASH):
+                sites_by_value[value] = sites
     quartiles = mean_quartiles(
-        _count(sums[f"{position}/patients"]),
+        _clamped_count(sums[f"{position}/patients"]),
         from_fixed(sums[f"{position}/median"]),
         from_fixed(sums[f"{position}/range"]),
     )
     return PooledInput(
         input=study_input,
         quartiles=quartiles,
-        sites_with_values=_count(sums[f"{position}/sites"]),
+        sites_with_values=_clamped_count(sums[f"{position}/sites"]),
         sites_by_value=sites_by_value,
     )
 
 
 def _place_of_value(position: int, value: int) -> tuple[str, int]:
+    """Return the entry that has the counter for a value's hash, and the counter's lowest bit within it."""
     block, place = divmod(value, _HASHES_PER_SUM)
     return f"{position}/values/{block}", place * _BITS_PER_HASH
 
 
-def _count(total: int) -> int:
+def _clamped_count(total: int) -> int:
     """Keep a total within its field, whatever a party has added."""
     return min(max(total, 0), MAX_SAFE_INTEGER)

@@ -8,6 +8,9 @@ Statistical Software 67, 2015. With sites of unequal size it can have several mi
 So after ordinary least squares, one round scans all ratios, one interpolates around the best, and one fits the model.
 A *point* is log(1 + N r) for N rows in all. On this scale the criterion is smooth for any data, also at r = 0. For k
 independent columns, a site sends weighted products of the shape ``(points, k + 1, k + 1)``, with the residual last.
+
+In each round, `ask` names the sums, a site computes them from its *frame* (its analysed rows) in `contribute`, and
+`update` turns their totals into the next *memory*. That is the state between rounds, and is empty in the first.
 """
 
 import math
@@ -54,9 +57,9 @@ class RestrictedFit(Estimator):
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
         if not memory:
-            return self._ordinary.ask(np.zeros(len(self.design)), {})
+            return self._ordinary.ask(np.zeros(len(self.design)), interim={})
         count = len(self._points_of_round(memory))
-        size = memory["directions"].shape[1] + 1
+        size = _rank(memory) + 1
         return {
             "products": Sum((count, size, size), about="the products of columns and residuals, for some variances"),
             "determinants": Sum(count, about="a function of the number of rows, for the same variances"),
@@ -65,13 +68,13 @@ class RestrictedFit(Estimator):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         if not memory:
-            return self._ordinary.contribute(np.zeros(len(self.design)), {}, frame)
+            return self._ordinary.contribute(np.zeros(len(self.design)), interim={}, frame=frame)
         # Orthonormal columns and residuals keep their digits, whatever the mean of the outcome is.
         directions = memory["directions"]
         start = memory["start"]
         y = response(frame, self.design, self.outcome)
         blocks = (np.column_stack([x @ directions, y[rows] - x @ start]) for rows, x in self.design.blocks(frame))
-        mean, scatter = mean_and_scatter(blocks)
+        mean, scatter = mean_and_scatter(blocks)  # the scatter is the products of the deviations from the mean
         inflation = np.expm1(self._points_of_round(memory)) * (len(frame) / self.rows)  # n r
         between = np.multiply.outer(len(frame) / (1 + inflation), np.outer(mean, mean))
         return {"products": scatter + between, "determinants": np.log1p(inflation)}
@@ -88,11 +91,12 @@ class RestrictedFit(Estimator):
         if residual_squares.min() <= memory["rounding"]:
             raise self._perfect_fit()
 
-        degrees = self.rows - memory["directions"].shape[1]
+        degrees = self.rows - _rank(memory)
         log_determinants = totals["determinants"] + np.linalg.slogdet(information).logabsdet
         new_criteria = log_determinants + degrees * (1 + np.log(math.tau * residual_squares / degrees))
         criteria = np.append(memory["criteria"], new_criteria)
-        if len(criteria) > _SCAN_POINTS + _NODES:  # this round had only the minimum
+        is_final_fit = len(criteria) > _SCAN_POINTS + _NODES
+        if is_final_fit:  # its only point is the minimum
             return {
                 **memory,
                 "change": change[0],
@@ -102,7 +106,8 @@ class RestrictedFit(Estimator):
                 DONE: 1,
             }
         points = memory["points"]
-        if len(criteria) == len(points):
+        is_stage_complete = len(criteria) == len(points)
+        if is_stage_complete:
             points = np.append(points, self._next_points(points, criteria))
         return {**memory, "points": points, "criteria": criteria}
 
@@ -112,15 +117,17 @@ class RestrictedFit(Estimator):
         directions = memory["directions"]
         variance = float(memory["variance"])
         to_units = self.design.to_units @ directions
-        # The criterion depends on the units of the columns.
-        units = np.log(np.diagonal(to_units[directions.any(axis=1)])).sum()
+        # The criterion has the log-determinant of the information, so it must be converted to the files' units too.
+        # Without collinear columns the conversion is triangular, and its determinant is the product of its diagonal.
+        is_estimable = directions.any(axis=1)
+        log_determinant = np.log(np.diagonal(to_units[is_estimable])).sum()
         return Estimates(
             names=names,
             values=self.design.to_units @ memory["start"] + to_units @ memory["change"],
             covariance=variance * to_units @ memory["inverse"] @ to_units.T,
             reasons=aliasing_reasons(names, directions, memory["causes"]),
-            deviance=float(memory["criteria"][-1] - 2 * units),
-            rank=directions.shape[1],
+            deviance=float(memory["criteria"][-1] - 2 * log_determinant),
+            rank=_rank(memory),
             residual_deviation=math.sqrt(variance),
             site_deviation=math.sqrt(variance * math.expm1(memory["points"][-1]) / self.rows),
         )
@@ -132,11 +139,12 @@ class RestrictedFit(Estimator):
     def _after_ordinary_fit(self, totals: Memory) -> Memory:
         basis = basis_of(totals["information"], self.rows)
         return {
-            **basis._asdict(),
+            "directions": basis.directions,
+            "causes": basis.causes,  # the columns from which each collinear one follows
             "points": np.arange(_SCAN_POINTS),
             "criteria": np.zeros(0),
             "start": basis.directions @ (totals["score"] @ basis.directions),
-            "rounding": 1e-26 * totals["loss"],
+            "rounding": 1e-26 * totals["loss"],  # a smaller sum of squared residuals counts as 0
         }
 
     def _points_of_round(self, memory: Memory) -> Floats:
@@ -150,12 +158,19 @@ class RestrictedFit(Estimator):
             best = int(criteria.argmin())
             if best == _SCAN_POINTS - 1:
                 raise self._perfect_fit()
-            return max(best, 1) + chebpts2(_NODES)
+            centre = max(best, 1)  # the nodes reach 1 to each side, and no point may be negative
+            return centre + chebpts2(_NODES)
         nodes = points[_SCAN_POINTS:]
-        curve = Chebyshev.fit(nodes, criteria[_SCAN_POINTS:] - criteria.min(), _NODES - 1)
-        candidates = np.clip([nodes[0], *curve.deriv().roots().real], nodes[0], nodes[-1])
+        curve = Chebyshev.fit(nodes, criteria[_SCAN_POINTS:] - criteria.min(), deg=_NODES - 1)
+        turning_points = curve.deriv().roots().real
+        candidates = np.clip([nodes[0], *turning_points], nodes[0], nodes[-1])  # the lowest node may be r = 0
         return candidates[curve(candidates).argmin()]
 
     def _perfect_fit(self) -> AlgorithmError:
         problem = f"within sites, the terms leave almost no variance of {self.outcome.variable.text}"
         return AlgorithmError(f"{problem}; check its units at each site, or use .site for (1 | .site)")
+
+
+def _rank(memory: Memory) -> int:
+    """Return k, the number of independent columns."""
+    return int(memory["directions"].shape[1])

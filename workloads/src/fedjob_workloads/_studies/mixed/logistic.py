@@ -9,6 +9,10 @@ It is not concave in the deviation, and can have a second maximum at 0. So the f
 1. Fit the *pooled* model, without sites, until a step is shorter than a standard error.
 2. In one round, try up to 12 *candidates*, of the shape ``(candidates, p)``: these coefficients with rising deviations.
 3. Take Newton's steps from the best. The likelihood is even in the deviation, so 0 is an ordinary point for them.
+
+A site computes its sums from its *frame*, its analysed rows. The *memory* is the state between rounds. In it, ``at``
+has the current parameters, ``gain`` the last step's squared length in standard errors, ``directions`` a basis of the
+estimable parameters, and ``causes`` the parameters from which each collinear one follows.
 """
 
 import math
@@ -36,6 +40,7 @@ LARGEST_DEVIATION: Final = 10.0
 _SEPARATED: Final = "the terms and the sites predict the outcome almost perfectly (separation)"
 _MAX_CANDIDATES: Final = 12
 _MAX_VALUES: Final = 1_000_000
+"""The most numbers in the information matrices of all candidates. A very wide model gets fewer candidates."""
 _POOLED: Final = "pooled"
 
 
@@ -77,9 +82,9 @@ class MarginalFit(Estimator):
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        if "at" in memory:
+        if _has_start(memory):
             return self._newton.ask(memory)
-        if "candidates" not in memory:
+        if not _has_candidates(memory):
             return self.pooled.ask(within(memory, _POOLED))
         count, size = memory["candidates"].shape
         return {
@@ -90,29 +95,32 @@ class MarginalFit(Estimator):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        if "at" in memory:
+        if _has_start(memory):
             return self._newton.contribute(memory, frame)
-        if "candidates" not in memory:
+        if not _has_candidates(memory):
             return self.pooled.contribute(within(memory, _POOLED), frame)
+        # One node, which is Laplace's approximation, is exact enough to choose a start.
         by_candidate = [
-            self.likelihood.contribute(parameters, {}, frame, points=1) for parameters in memory["candidates"]
+            self.likelihood.contribute(parameters, interim={}, frame=frame, points=1)
+            for parameters in memory["candidates"]
         ]
         return {name: np.array([sums[name] for sums in by_candidate]) for name in by_candidate[0]}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        if "at" in memory:
+        if _has_start(memory):
             return self._newton.update(memory, totals)
-        if "candidates" in memory:
+        if _has_candidates(memory):
             return {"directions": memory["directions"], "causes": memory["causes"], "at": _best_start(memory, totals)}
         pooled = self.pooled.update(within(memory, _POOLED), totals)
         if DONE not in pooled and pooled["gain"] > 1:
             return prefixed(_POOLED, pooled)
-        count = min(_MAX_CANDIDATES, _MAX_VALUES // (len(pooled["at"]) + 1) ** 2)
+        size = len(pooled["at"]) + 1  # with the deviation
+        count = min(_MAX_CANDIDATES, _MAX_VALUES // size**2)
         deviations = np.geomspace(self.rows**-0.5, 4, count)
         return {
             "directions": _with_deviation(pooled["directions"]),
-            "causes": np.pad(pooled["causes"], ((0, 0), (0, 1))),
+            "causes": np.pad(pooled["causes"], ((0, 0), (0, 1))),  # a column of zeros for the deviation
             "candidates": np.array([[*pooled["at"], deviation] for deviation in deviations]),
         }
 
@@ -120,10 +128,13 @@ class MarginalFit(Estimator):
     def estimates(self, memory: Memory) -> Estimates:
         """As in ``glmer``, the errors come from the information of all parameters, including the deviation."""
         fit = self._newton.estimates(memory)
-        size = len(self.likelihood.design)
+        size = len(self.likelihood.design)  # the number of coefficients, and so the position of the deviation
         deviation = abs(float(fit.values[size]))
-        is_unbounded = deviation > LARGEST_DEVIATION or size in fit.reasons or fit.deviance < 1e-3
-        is_above_zero = deviation * math.sqrt(self.rows) > 1e-3  # the steps only approach 0
+        is_inestimable = size in fit.reasons
+        is_perfect_fit = fit.deviance < 1e-3
+        is_unbounded = deviation > LARGEST_DEVIATION or is_inestimable or is_perfect_fit
+        if deviation * math.sqrt(self.rows) <= 1e-3:  # the steps approach a maximum at 0, but never reach it
+            deviation = 0.0
         return replace(
             fit,
             names=fit.names[:size],
@@ -131,12 +142,22 @@ class MarginalFit(Estimator):
             covariance=fit.covariance[:size, :size],
             reasons=dict.fromkeys(range(size), _SEPARATED) if is_unbounded else fit.reasons,
             rank=fit.rank - 1,
-            site_deviation=None if is_unbounded else deviation * is_above_zero,
+            site_deviation=None if is_unbounded else deviation,
         )
 
     @property
     def _newton(self) -> NewtonFit:
         return NewtonFit(self.likelihood, self.rows)
+
+
+def _has_start(memory: Memory) -> bool:
+    """Return whether the fit is in stage 3."""
+    return "at" in memory
+
+
+def _has_candidates(memory: Memory) -> bool:
+    """Return whether the fit is in stage 2."""
+    return "candidates" in memory
 
 
 def _best_start(memory: Memory, totals: Memory) -> Any:
@@ -147,7 +168,8 @@ def _best_start(memory: Memory, totals: Memory) -> Any:
     expected_losses = totals["loss"] - np.array([step.gain for step in steps]) / 2
     best = int(np.argmin(expected_losses))
     change = steps[best].change
-    return memory["candidates"][best] + change / max(np.abs(change).max(), 1)
+    capped_change = change / max(np.abs(change).max(), 1)  # no coefficient moves by more than 1
+    return memory["candidates"][best] + capped_change
 
 
 def _with_deviation(matrix: Floats) -> Floats:

@@ -3,6 +3,9 @@
 Each names the *estimator*, the task that fits some columns over several rounds. Before any fit, the task *scatter*
 checks that the rows can tell the variance between sites, and finds the columns that vary within them. Afterwards, the
 classes warn where few or extreme sites make that variance unreliable.
+
+A *task* is a computation over one or more rounds, and its *memory* has its results. The *plan* has what the study knows
+so far, such as its sites and its *design*, the columns of the model.
 """
 
 from collections.abc import Iterable, Mapping
@@ -31,6 +34,7 @@ EXTREME_DEVIATION: Final = 4.0
 class _MixedModel(Model):
     @override
     def preparations(self) -> Mapping[str, Task]:
+        """Return the tasks before a fit: those of a model without sites, and then the scatter."""
         plan = self.plan
         if len(plan.sites) < 2:
             raise FormulaError("(1 | .site) needs rows from at least two sites, but only one has any; remove it")
@@ -42,16 +46,17 @@ class _MixedModel(Model):
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:
         plan = self.plan
-        varies = self.plan.memory(SCATTER)["varies"]
+        varies_within_sites = plan.memory(SCATTER)["varies"]
         if estimates.site_deviation == 0:
             yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
         if len(plan.sites) == 2:
             yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
-        constant = [
-            column.name
-            for position, column in enumerate(plan.design.columns)
-            if column.factors and not varies[position] and position not in estimates.reasons
-        ]
+        constant = []
+        for position, column in enumerate(plan.design.columns):
+            is_intercept = not column.factors
+            has_estimate = position not in estimates.reasons
+            if has_estimate and not is_intercept and not varies_within_sites[position]:
+                constant.append(column.name)
         if constant and len(plan.sites) < FEW_SITES:
             problem = f"only whole sites differ in {shortened(constant, 4)}"
             yield f"{problem}; with fewer than {FEW_SITES} sites, the interval of such a term is likely too narrow"
@@ -73,7 +78,8 @@ class LogisticMixedModel(_MixedModel):
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
         plan = self.plan
-        return MarginalFit(MarginalLikelihood(design, plan.outcome), plan.rows, GlmModel(plan).estimator(design))
+        without_sites = GlmModel(plan).estimator(design)
+        return MarginalFit(MarginalLikelihood(design, plan.outcome), plan.rows, pooled=without_sites)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:

@@ -9,8 +9,11 @@ A row with the probability q has the *residual* y - q and the *weight* q (1 - q)
 of 0, and the deviation 1. The mode is 0, the curvature is 1 + 12 / 4, and the width is 1/2. So the three-point rule
 0, ±1.73 has its nodes at 0 and ±0.87.
 
-Mode and width depend on the p parameters, and the derivatives follow them. With fixed nodes, the score would disagree
-with the loss at sites without events, and the information would cancel at huge ones.
+Mode and width depend on the p parameters, and the derivatives include that. If they took the nodes as fixed, the score
+would not be the loss's gradient at a site without events. At a huge site, the information would be the difference of
+two nearly equal numbers, and lose its digits.
+
+The *frame* has the site's rows, and the *design* turns them into the columns of the model.
 """
 
 import math
@@ -37,21 +40,21 @@ class _Expansion(NamedTuple):
 
 
 class SiteIntegral:
-    """A site's term at some parameters: the coefficients, and last the deviation, whose sign does not matter."""
+    """A site's likelihood at some parameters: the coefficients, and last the deviation, whose sign does not matter."""
 
     def __init__(self, frame: Frame, design: Design, y: Floats, parameters: Floats) -> None:
         self._frame = frame
         self._design = design
-        self._signs = 2 * y - 1
+        self._signs = 2 * y - 1  # 1 for an event, otherwise -1
         self._predictors = design.predictors(frame, parameters[:-1])
         self._deviation = float(parameters[-1])
-        self._deviation_axis = np.eye(len(parameters))[-1]
+        self._deviation_axis = np.eye(len(parameters))[-1]  # (0, ..., 0, 1), the gradient of the deviation
 
     def derivatives(self, points: int) -> Derivatives:
         """Return loss, score and information by a rule with some points. One point gives Laplace's approximation."""
         deviation = self._deviation
-        mode, log_width = self._placement()
-        grid, log_weights = _rule(points)
+        mode, log_width = self._mode_and_log_width()
+        grid, log_weights = _gauss_hermite(points)
         distances = math.exp(log_width.value) * grid
         nodes = mode.value + distances
 
@@ -63,6 +66,7 @@ class SiteIntegral:
 
         # The gradient of log_sum is the mean gradient of log_terms, by these shares. Gradients are (nodes, p).
         scores, weighted_columns, products = self._node_sums(nodes, shares)
+        # The last column is the constant 1, so its sums are those of the residuals and weights themselves.
         residuals = scores[:, -1]
         weights = weighted_columns[:, -1]
         is_coefficient = 1 - self._deviation_axis
@@ -84,20 +88,26 @@ class SiteIntegral:
         of_width = term_slopes @ distances * (log_width.hessian + np.outer(log_width.gradient, log_width.gradient))
         variance = _products(term_gradients - score, shares)
         information = of_rows + of_prior - of_intercepts - of_mode - of_width - variance
-        return Derivatives(-log_sum - log_width.value, score + log_width.gradient, information - log_width.hessian)
+        return Derivatives(
+            loss=-log_sum - log_width.value,
+            score=score + log_width.gradient,
+            information=information - log_width.hessian,
+        )
 
-    def _placement(self) -> tuple[_Expansion, _Expansion]:
+    def _mode_and_log_width(self) -> tuple[_Expansion, _Expansion]:
         """Return the mode, and the logarithm of the width."""
         deviation = self._deviation
         axis = self._deviation_axis
         mode = root_of_score(self._posterior)
         residuals, weights = self._residuals(mode)
         sums, products = self._weight_sums(residuals, weights)
-        weight, weight_slope = sums[:, -1]
+        weighted_columns, _ = sums
+        weight, weight_slope = sums[:, -1]  # of the constant column, and so the totals of all rows
         curvature = 1 + deviation**2 * weight
 
         # Differentiate the equation of the mode twice: it equals the deviation times the sum of the residuals.
-        decline_at_fixed_mode = sums[0] * (1 - axis) + weight * mode * axis
+        # A decline is the negative gradient of that sum.
+        decline_at_fixed_mode = weighted_columns * (1 - axis) + weight * mode * axis
         mode_gradient = (residuals.sum() * axis - deviation * decline_at_fixed_mode) / curvature
         intercept_gradient = mode * axis + deviation * mode_gradient
         chain = np.vstack([np.eye(len(axis))[:-1], intercept_gradient])  # from a row to the gradient of its predictor
@@ -112,7 +122,9 @@ class SiteIntegral:
         gradient = (2 * deviation * weight * axis + deviation**2 * weight_gradient) / curvature
         curvature_cross_terms = self._cross_terms(weight * axis + 2 * deviation * weight_gradient)
         hessian = (curvature_cross_terms + deviation**2 * weight_hessian) / curvature
-        log_width = _Expansion(-math.log(curvature) / 2, -gradient / 2, (np.outer(gradient, gradient) - hessian) / 2)
+        log_width = _Expansion(
+            value=-math.log(curvature) / 2, gradient=-gradient / 2, hessian=(np.outer(gradient, gradient) - hessian) / 2
+        )
         return _Expansion(mode, mode_gradient, mode_hessian), log_width
 
     def _weight_sums(self, residuals: Floats, weights: Floats) -> tuple[Floats, Floats]:
@@ -120,14 +132,15 @@ class SiteIntegral:
 
         A row's *slope* and *bend* are the first and second derivatives of its weight with respect to its predictor.
         """
-        slopes = weights * (2 * residuals - self._signs)
-        by_order = np.stack([weights, slopes, weights * (1 - 6 * weights)])
+        slopes = weights * (2 * residuals - self._signs)  # the weight times 1 - 2 q
+        bends = weights * (1 - 6 * weights)
+        weights_and_slopes = np.stack([weights, slopes])
         size = len(self._deviation_axis)
         sums = np.zeros((2, size))
         products = np.zeros((2, size, size))
         for rows, x in self._blocks():
-            sums += by_order[:2, rows] @ x
-            products += [_products(x, derivative) for derivative in by_order[1:, rows]]
+            sums += weights_and_slopes[:, rows] @ x
+            products += [_products(x, slopes[rows]), _products(x, bends[rows])]
         return sums, products
 
     def _posterior(self, u: float) -> tuple[float, float]:
@@ -139,6 +152,7 @@ class SiteIntegral:
         """Return the logistic loss of all rows at each node."""
         blocks = (slice(begin, begin + BLOCK_ROWS) for begin in range(0, len(self._frame), BLOCK_ROWS))
         margins = (self._margins(nodes[:, None], rows) for rows in blocks)
+        # A row's loss is log(1 + exp(-margin)), here in a form that cannot overflow.
         return sum((np.log1p(np.exp(-np.abs(block))) - np.minimum(block, 0)).sum(axis=1) for block in margins)
 
     def _node_sums(self, nodes: Floats, shares: Floats) -> tuple[Floats, Floats, Floats]:
@@ -158,9 +172,9 @@ class SiteIntegral:
         return scores, weighted, products
 
     def _residuals(self, u: Any, rows: slice = slice(None)) -> tuple[Floats, Floats]:
-        """Return residuals and weights. The family would take four exponentials for each row and node."""
-        odds = np.exp(np.minimum(self._margins(u, rows), 300))
-        other = 1 / (1 + odds)
+        """Return residuals and weights, with one exponential for each row and node. The general model takes four."""
+        odds = np.exp(np.minimum(self._margins(u, rows), 300))  # capped against overflow
+        other = 1 / (1 + odds)  # the probability of the outcome that the row does not have
         return self._signs[rows] * other, odds * other * other
 
     def _margins(self, u: Any, rows: slice) -> Any:
@@ -177,11 +191,12 @@ class SiteIntegral:
 
 
 def _products(rows: Floats, weights: Floats) -> Floats:
+    """Return the weighted sum of each row's outer product with itself, X' W X."""
     return (rows.T * weights) @ rows
 
 
 @cache
-def _rule(points: int) -> tuple[Floats, Floats]:
+def _gauss_hermite(points: int) -> tuple[Floats, Floats]:
     """Return the nodes, and the logarithms of their weights for a function that includes the normal density."""
     grid, weights = hermegauss(points)
     return grid, np.log(weights / weights.sum()) + grid**2 / 2

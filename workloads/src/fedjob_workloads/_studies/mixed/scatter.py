@@ -4,6 +4,9 @@ The *scatter* of a site is the sum of the products of its rows' deviations from 
 2, the part *within* the site. The part *between* sites is the rows times the squared mean, 8, and both add up to the
 plain squares, 10. For p columns and the outcome, each part has the shape ``(p + 1, p + 1)``. The rank that is lost
 within sites counts the columns that only tell sites apart. If they are as many as the sites, no variance is left.
+
+A site computes both parts from its *frame*, its analysed rows. The *plan* has what the study knows so far, such as its
+*design*, the columns of the model. A task's *memory* holds its results.
 """
 
 from collections.abc import Iterable, Mapping
@@ -28,6 +31,7 @@ SCATTER: Final = "scatter"
 def mean_and_scatter(blocks: Iterable[Floats]) -> tuple[Floats, Floats]:
     """Return the mean row and the products of the deviations from it, in one pass that loses no digits."""
     rows = 0
+    # The first block broadcasts these to their full shapes.
     mean = np.zeros(1)
     scatter = np.zeros((1, 1))
     for block in blocks:
@@ -35,6 +39,7 @@ def mean_and_scatter(blocks: Iterable[Floats]) -> tuple[Floats, Floats]:
         deviations = block - centre
         shift = centre - mean
         share = len(block) / (rows + len(block))
+        # Merging two groups adds their scatters, and a part for the distance between their means.
         scatter = scatter + deviations.T @ deviations + rows * share * np.outer(shift, shift)
         rows = rows + len(block)
         mean = mean + share * shift
@@ -48,13 +53,14 @@ def response(frame: Frame, design: Design, outcome: Outcome) -> Floats:
 
 @dataclass(frozen=True)
 class Scatter(Task):
-    """The task that refuses such a model. Otherwise its memory says whether each column ``varies`` within sites."""
+    """The task that makes this check. If it passes, the memory says whether each column ``varies`` within sites."""
 
     plan: Plan
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        shape = (len(self.plan.design) + 1,) * 2
+        size = len(self.plan.design) + 1  # with the outcome last
+        shape = (size, size)
         return {
             "within": Sum(shape, about="the products of the columns and the outcome around their means"),
             "between": Sum(shape, about="the products of these means, times the rows"),
@@ -71,7 +77,8 @@ class Scatter(Task):
     def update(self, memory: Memory, totals: Memory) -> Memory:
         plan = self.plan
         within = totals["within"]
-        if not within[-1, -1]:
+        outcome_scatter = within[-1, -1]
+        if outcome_scatter == 0:
             problem = f"the outcome {plan.outcome.variable.text} does not vary within any site"
             raise AlgorithmError(f"{problem}, so (1 | .site) would explain all of it; check the outcome")
         products = within + totals["between"]
@@ -82,7 +89,9 @@ class Scatter(Task):
             raise AlgorithmError(f"{problem}; remove it, or terms that are constant at each site, such as .site")
         if plan.rows <= rank_within + len(plan.sites):
             raise AlgorithmError("(1 | .site) needs more rows than sites and coefficients together; use fewer terms")
-        return {DONE: 1, "varies": np.diagonal(within)[:-1] > ALIASED * plan.rows}
+        column_scatters = np.diagonal(within)[:-1]
+        rounding = ALIASED * plan.rows
+        return {DONE: 1, "varies": column_scatters > rounding}
 
 
 def _rank_of_columns(products: Floats, rows: int) -> int:
