@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from fedjob._federation.findings import Findings
 from fedjob._federation.offered_values import ColumnBySite, name_of
-from fedjob._manifest.workload import Drafting
+from fedjob._manifest.workload import WorkloadDraft
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.offered_values import has_words, spellings
@@ -32,7 +32,7 @@ class _ValueMismatch(NamedTuple):
     """True if the values must mean the same, as with f and m against female and male."""
 
 
-def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer], drafting: Drafting) -> Findings:
+def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer], drafting: WorkloadDraft) -> Findings:
     """Yield the differences that would make a job fail, or its result wrong.
 
     ``drafting`` speaks for the job's workload, such as a study: it says which columns have to agree between the sites.

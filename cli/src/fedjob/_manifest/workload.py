@@ -1,8 +1,8 @@
 """The part ``draft`` of a workload: the questions that the command line asks before a job starts.
 
 A workload is a kind of job with a folder in ``workloads/``. Its ``draft.py`` has an object ``DRAFT`` of a subclass of
-`Drafting`, which writes manifests for ``fedjob init`` and adds to their checks. ``fedjob run`` loads that file too, so
-it should import NumPy only inside the methods that need it.
+`WorkloadDraft`, which writes manifests for ``fedjob init`` and adds to their checks. ``fedjob run`` loads that file
+too, so it should import NumPy only inside the methods that need it.
 
 A *request* holds the user's options, and a *document* is a manifest as plain dictionaries. *Notes* explain a draft's
 choices to its author. A *rehearsal* has what a survey found in files on this machine; a federation's *catalogue*
@@ -40,7 +40,7 @@ from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol.config import ClientConfig
 
 
-class Drafting:
+class WorkloadDraft:
     """The answers for jobs without a workload. A workload overrides those that differ."""
 
     # A request has no job yet, so every workload is asked about it.
@@ -137,18 +137,18 @@ class Drafting:
         return []
 
 
-def drafting_of(spec: FederatedJobSpec) -> Drafting:
+def drafting_of(spec: FederatedJobSpec) -> WorkloadDraft:
     """Return the part of a job's workload, or the defaults."""
     # An algorithm that belongs to a model selects no workload without that model.
     strategy = None if spec.strategy.name in MODEL_OF_ALGORITHM else spec.strategy.name
-    return part_of_job("draft", Drafting, built_in_model_name(spec), strategy)
+    return part_of_job("draft", WorkloadDraft, built_in_model_name(spec), strategy)
 
 
-def drafting_of_model(model: str) -> Drafting:
+def drafting_of_model(model: str) -> WorkloadDraft:
     """Return the part of a built-in model's workload, or the defaults."""
-    return part_of_job("draft", Drafting, model, algorithm=None)
+    return part_of_job("draft", WorkloadDraft, model, algorithm=None)
 
 
-def all_draftings() -> list[Drafting]:
+def all_draftings() -> list[WorkloadDraft]:
     """Return the parts of all workloads."""
-    return all_parts("draft", Drafting)
+    return all_parts("draft", WorkloadDraft)

@@ -1,8 +1,8 @@
 """The questions about a spec that a workload answers in its ``rules.py``.
 
-A workload is a kind of job with its own folder in `fedjob_workloads`. It subclasses `Rules`, overrides the answers that
-differ from those of plain federated training, and names an instance ``RULES``. Validation, the builder of pods and the
-command line get that instance from `rules_of`. All methods are pure.
+A workload is a kind of job with its own folder in `fedjob_workloads`. It subclasses `WorkloadRules`, overrides the
+answers that differ from those of plain federated training, and names an instance ``RULES``. Validation, the builder of
+pods and the command line get that instance from `rules_of`. All methods are pure.
 """
 
 from collections.abc import Iterable, Mapping
@@ -22,7 +22,7 @@ from fedjob_protocol.wire import Message
 TrainingSetting = Literal["localBaseline", "localSteps", "vectorize"]
 
 
-class Rules:
+class WorkloadRules:
     """A workload's rules for specs, pods and models. The defaults serve the jobs without a workload."""
 
     uses_torch: ClassVar[bool] = False
@@ -85,17 +85,17 @@ def built_in_model_name(spec: FederatedJobSpec) -> str | None:
     return None
 
 
-def rules_of(spec: FederatedJobSpec) -> Rules:
+def rules_of(spec: FederatedJobSpec) -> WorkloadRules:
     """Return the rules of a job's workload. If an invalid spec mixes two workloads, its model decides."""
-    # This imports the workload's rules.py and returns its RULES; a plain `Rules` if no workload has either name.
-    return part_of_job("rules", Rules, built_in_model_name(spec), _independent_strategy(spec))
+    # This imports the workload's rules.py and returns its RULES; the defaults if no workload has either name.
+    return part_of_job("rules", WorkloadRules, built_in_model_name(spec), _independent_strategy(spec))
 
 
-def strategy_rules_of(spec: FederatedJobSpec) -> Rules:
+def strategy_rules_of(spec: FederatedJobSpec) -> WorkloadRules:
     """Return the same rules as `rules_of`, except that the strategy decides if an invalid spec mixes two workloads."""
     strategy = _independent_strategy(spec)
     if strategy in WORKLOAD_OF_ALGORITHM:
-        return part_of_job("rules", Rules, None, strategy)  # without the model, which would take precedence
+        return part_of_job("rules", WorkloadRules, None, strategy)  # without the model, which would take precedence
     return rules_of(spec)
 
 

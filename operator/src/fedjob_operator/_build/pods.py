@@ -18,7 +18,7 @@ from fedjob_operator._api.spec import INIT_FOLDER
 from fedjob_operator._api.status import Images, Serving
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
-from fedjob_operator._api.workload import Rules, rules_of
+from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator._build.claims import STATE_VOLUME, client_claims
 from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, code_volumes
@@ -249,9 +249,9 @@ def _client_spec(
     return _trainer_rules(job, index).client_pod(spec)
 
 
-def _trainer_rules(job: FederatedJob, index: int) -> Rules:
+def _trainer_rules(job: FederatedJob, index: int) -> WorkloadRules:
     """Return the rules for a client's pod: those of the job's workload, or the defaults if it has a custom trainer."""
-    return rules_of(job.spec) if client_group(job, index).trainer is None else Rules()
+    return rules_of(job.spec) if client_group(job, index).trainer is None else WorkloadRules()
 
 
 def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:

@@ -360,7 +360,7 @@ class SyntheticParameters(Message):
     @property
     def generated_bytes(self) -> int:
         """Size of all examples, which a site limits."""
-        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
+        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8  # features and y, in float64
 
 
 Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]

@@ -13,13 +13,13 @@ from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.evaluation import Evaluation
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.survey import SurveyStatistic
-from fedjob_protocol._statistics.workload import StatisticsPart
+from fedjob_protocol._statistics.workload import WorkloadStatistics
 
 
 def _all_statistics() -> Iterator[Statistic[Any, Any]]:
     yield SurveyStatistic()
     yield Comparison()
-    for part in all_parts("statistics", StatisticsPart):
+    for part in all_parts("statistics", WorkloadStatistics):
         yield from part.statistics()
     yield Evaluation()
 
@@ -39,7 +39,7 @@ def survey_checks(
         site_names: The name of each client in warnings.
     """
     statistics = dict(STATISTICS)
-    part = part_of_job("statistics", StatisticsPart, model, algorithm)
+    part = part_of_job("statistics", WorkloadStatistics, model, algorithm)
     for check in part.checks_of_job(parameters, site_names):
         statistics[check.purpose] = check  # replaces the instance without parameters, and keeps its place
     return [statistic for statistic in statistics.values() if isinstance(statistic, SurveyCheck)]

@@ -1,8 +1,8 @@
 """The part ``statistics`` of a workload: further exchanges between the operator and the sites, after the survey.
 
 A workload is a kind of job with a folder in the package of workloads. If it needs such an exchange, its
-``statistics.py`` has an object ``STATISTICS``, of a subclass of `StatisticsPart`. Every program imports that file at
-its start, so it may import only the protocol, and no NumPy.
+``statistics.py`` has an object ``STATISTICS``, of a subclass of `WorkloadStatistics`. Every program imports that file
+at its start, so it may import only the protocol, and no NumPy.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,7 @@ from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 
 
-class StatisticsPart:
+class WorkloadStatistics:
     """The statistics of a workload. By default, there are none."""
 
     def statistics(self) -> Sequence[Statistic[Any, Any]]:

@@ -35,7 +35,7 @@ class Plain:
         return np.array([[1 - (light := np.mean(picture) / 255), light] for picture in inputs])
 
 
-def a_server(folder, data, classes=(), window=None, **parameters):
+def a_server(folder, data, classes=(), /, window=None, **parameters):
     design = Design(
         outcome=Outcome.CLASSES if classes else Outcome.NONE,
         label="label" * bool(classes),
@@ -66,6 +66,11 @@ async def send(call, *files, path="/predict"):
 
 async def ask(call, **body):
     return (await call("POST", "/predict", json.dumps(body))).json
+
+
+async def test_a_count_of_classes_names_them_by_number(tmp_path):
+    async with a_server(tmp_path, "images", ("0", "1"), classes=2) as call:
+        assert (await send(call, ("1.png", png(255))))["outputs"] == ["1"]
 
 
 async def test_each_picture_gets_its_class_as_the_sites_spell_it(tmp_path):

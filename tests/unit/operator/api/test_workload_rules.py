@@ -1,14 +1,14 @@
 """The choice of a workload's rules, also for an invalid spec that mixes two workloads."""
 
 from fedjob_operator._api.resolve import can_resume, planned_rounds
-from fedjob_operator._api.workload import Rules, rules_of
+from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from tests.unit.operator.api_samples import spec
 
 
 def test_an_algorithm_without_its_model_selects_no_workload():
     mixed = spec(model={"name": "softmax"}, strategy={"name": "Boosting"})
-    assert type(rules_of(mixed)) is Rules
+    assert type(rules_of(mixed)) is WorkloadRules
     assert not can_resume(mixed)
 
 

@@ -21,7 +21,7 @@ from fedjob._manifest.request import (
     OfferedExamplesRequest,
     TablesRequest,
 )
-from fedjob._manifest.workload import Drafting
+from fedjob._manifest.workload import WorkloadDraft
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -32,7 +32,7 @@ AMPLE_BASE_COPIES: Final = 10
 """A client surely fits into `AMPLE_BYTES` plus so many times the size of the base's files."""
 
 
-class FineTuningDrafting(Drafting):
+class FineTuningDrafting(WorkloadDraft):
     """Drafts and checks the manifests of jobs that fine-tune a base."""
 
     @override

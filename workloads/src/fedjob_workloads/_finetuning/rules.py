@@ -16,7 +16,7 @@ from fedjob_operator._api.resolve import built_in_data, built_in_model, client_p
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import Rules
+from fedjob_operator._api.workload import WorkloadRules
 from fedjob_protocol._messages.group_data import united_parameters
 from fedjob_protocol._registry.builtin import MODELS, PretrainedParameters
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
@@ -26,7 +26,7 @@ from fedjob_protocol.wire import Message
 from fedjob_workloads._finetuning.base_storage import with_room_for_base
 
 
-class FineTuningRules(Rules):
+class FineTuningRules(WorkloadRules):
     """The rules for jobs with a pretrained model."""
 
     uses_torch = True

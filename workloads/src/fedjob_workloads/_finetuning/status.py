@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.workload import StatusRules
+from fedjob_operator._core.state.workload import WorkloadStatus
 from fedjob_protocol.aggregator_api import RoundRecord
 
 STORED_MODELS: Final = 4
@@ -22,7 +22,7 @@ GUESSING_ACCURACY: Final = 0.15
 """So has a model whose accuracy exceeds 1/k by this margin. Its loss may be high from overconfidence alone."""
 
 
-class FineTuningStatus(StatusRules):
+class FineTuningStatus(WorkloadStatus):
     """The warnings of jobs with a pretrained model."""
 
     @override

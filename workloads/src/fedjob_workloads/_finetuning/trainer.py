@@ -14,7 +14,7 @@ from typing_extensions import override
 
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.workload import TrainerPart
+from fedjob_client._tables.workload import WorkloadTrainer
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -27,7 +27,7 @@ from fedjob_workloads._finetuning.trainers import bases, libraries
 _FLOAT32_BYTES: Final = 4
 
 
-class FineTuningTrainerPart(TrainerPart):
+class FineTuningTrainerPart(WorkloadTrainer):
     """Answers the client program's questions about a fine-tuning job."""
 
     has_costly_factory = True

@@ -25,7 +25,7 @@ from fedjob._manifest.request import (
     OfferedExamplesRequest,
     TablesRequest,
 )
-from fedjob._manifest.workload import Drafting
+from fedjob._manifest.workload import WorkloadDraft
 from fedjob._observer import option
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -36,7 +36,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
 
 
-class StudyDrafting(Drafting):
+class StudyDrafting(WorkloadDraft):
     """Drafts and checks the manifests of studies."""
 
     @override

@@ -43,7 +43,7 @@ class StudyExport(WorkloadExport):
             terms = report.terms
             ratio = report.ratio  # the name of an exponentiated coefficient, such as odds ratio
         else:  # there is only the intercept, whose exponential is no ratio
-            terms = report.coefficients
+            terms = list(report.coefficients)
             ratio = None
         header = ("term", f"{ratio or 'coefficient'} (95 % CI)", "p")
         rows = [(term.term, effect_text(term, ratio), p_text(term.p)) for term in terms]

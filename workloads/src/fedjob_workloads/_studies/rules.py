@@ -10,11 +10,11 @@ from typing import Any, ClassVar, Final
 from typing_extensions import override
 
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.workload import Rules, TrainingSetting
+from fedjob_operator._api.workload import TrainingSetting, WorkloadRules
 from fedjob_workloads._studies.design.table_parameters import contradictions
 
 
-class StudyRules(Rules):
+class StudyRules(WorkloadRules):
     """The rules for jobs with the strategy ``Study``."""
 
     yields_model = False

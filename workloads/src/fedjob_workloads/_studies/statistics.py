@@ -11,11 +11,11 @@ from typing_extensions import override
 
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
-from fedjob_protocol._statistics.workload import StatisticsPart
+from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_workloads._studies.inputs.statistics import InputComparison, InputSurvey
 
 
-class StudyStatisticsPart(StatisticsPart):
+class StudyStatisticsPart(WorkloadStatistics):
     """The part ``statistics`` of studies."""
 
     @override

@@ -13,7 +13,7 @@ from typing_extensions import override
 from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
-from fedjob_operator._core.state.workload import StatusRules
+from fedjob_operator._core.state.workload import WorkloadStatus
 from fedjob_protocol._codes.reasons import RAISED, Reason
 from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
@@ -23,7 +23,7 @@ from fedjob_protocol.wire import MAX_MESSAGE
 STUDY_WARNING: Final = "Study"
 
 
-class StudyStatus(StatusRules):
+class StudyStatus(WorkloadStatus):
     """The warnings and failures of a study. It needs all sites, and their rows would give the same error again."""
 
     has_permanent_errors = True

@@ -15,7 +15,7 @@ from typing_extensions import override
 from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.source import TableJob, TableSource
-from fedjob_client._tables.workload import Rehearsal, TrainerPart, TrialRound
+from fedjob_client._tables.workload import Rehearsal, TrialRound, WorkloadTrainer
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._codes.routes import __version__
@@ -40,7 +40,7 @@ from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable
 
 
-class StudyTrainerPart(TrainerPart):
+class StudyTrainerPart(WorkloadTrainer):
     """The part ``trainer`` of studies."""
 
     needs_strict_policy = True

@@ -19,7 +19,7 @@ from fedjob._manifest.declared_columns import declare_inputs, needs_declarations
 from fedjob._manifest.document import check_privacy, table_document
 from fedjob._manifest.rehearsal_result import Rehearsal
 from fedjob._manifest.request import TablesRequest
-from fedjob._manifest.workload import Drafting
+from fedjob._manifest.workload import WorkloadDraft
 from fedjob._observer import option
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -41,7 +41,7 @@ LEAST_HELD_OUT: Final = 30
 """With fewer held-out rows, chance would decide where boosting stops."""
 
 
-class TreeDrafting(Drafting):
+class TreeDrafting(WorkloadDraft):
     """The fields and notes of a drafted manifest that only trees have."""
 
     @override

@@ -16,7 +16,7 @@ from fedjob_operator._api.problems import Problem, comparable_name, field_names
 from fedjob_operator._api.resolve import algorithm_title, data_sections
 from fedjob_operator._api.spec import FederatedJobSpec, Training
 from fedjob_operator._api.status import BestModel, CommittedModel, FederatedJobStatus
-from fedjob_operator._api.workload import Rules
+from fedjob_operator._api.workload import WorkloadRules
 from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol.algorithms import Traits
 
@@ -41,7 +41,7 @@ _RULED_ELSEWHERE: Final = frozenset(
 """The fields of ``spec.training`` that the engine's rules refuse already."""
 
 
-class TreeRules(Rules):
+class TreeRules(WorkloadRules):
     """The rules for jobs with the model ``trees``."""
 
     preloaded_modules = (

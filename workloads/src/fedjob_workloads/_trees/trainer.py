@@ -10,7 +10,7 @@ from typing_extensions import override
 
 from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.source import TableJob
-from fedjob_client._tables.workload import TrainerPart
+from fedjob_client._tables.workload import WorkloadTrainer
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._tables.preparation import Preparation
@@ -20,7 +20,7 @@ from fedjob_workloads._trees.site.guard import TreeGuard
 from fedjob_workloads._trees.site.table import TreeSource, TreeTable
 
 
-class TreeTrainerPart(TrainerPart):
+class TreeTrainerPart(WorkloadTrainer):
     """The part ``trainer`` of boosted trees."""
 
     table_type = TreeTable

@@ -40,7 +40,9 @@ class Received:
     @property
     def class_names(self) -> dict[str, Any]:
         """The classes as the job's manifest spells them, by the normalised form in which values are compared."""
-        listed = self.config.data.parameters.get("classes") or ()
+        listed = self.config.data.parameters.get("classes")
+        if not isinstance(listed, list):  # a count of classes spells none
+            return {}
         return {value_key(name): name for name in listed}
 
     def own_model(self, *, is_alone: bool) -> tuple[OwnModel, Iterator[memoryview]]:

@@ -170,7 +170,9 @@ def _prompt_and_continuation(text: Any) -> tuple[Any, str]:
 def class_names(trainer: TableTrainer) -> list[str]:
     """Return the classes in the order of the model's outputs, as the sites spell them."""
     assert trainer.preparation is not None
-    listed = trainer.config.data.parameters.get("classes") or ()
+    listed = trainer.config.data.parameters.get("classes")
+    if not isinstance(listed, list):  # a count of classes spells none
+        listed = []
     # The model knows its classes by keys, which lack differences of spelling such as letter case.
     names = {value_key(name): name for name in listed if isinstance(name, str)}
     names.update(trainer.config.class_names or {})

@@ -1,7 +1,7 @@
 """The part ``trainer`` of a workload: the questions that a client asks about a job's trainer and its data.
 
 A workload is a kind of job with a folder in the package of workloads. Its ``trainer.py`` has an object ``TRAINER``,
-of a subclass of `TrainerPart`. The methods of the base class serve custom trainers and the engine's own models.
+of a subclass of `WorkloadTrainer`. The methods of the base class serve custom trainers and the engine's own models.
 
 The *survey* compares the sites' columns before round 1. It gives the *preparation*, the encoding of rows that all sites
 share. A *member* is a client that a site runs under its own policy.
@@ -47,7 +47,7 @@ class TrialRound(NamedTuple):
     results: dict[str, Any]
 
 
-class TrainerPart:
+class WorkloadTrainer:
     """Creates a job's trainer, opens its table, and describes both to the commands that check a job."""
 
     table_type: ClassVar[type[SiteTable]] = SiteTable
@@ -112,7 +112,7 @@ class TrainerPart:
         return None
 
 
-def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) -> TrainerPart:
+def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) -> WorkloadTrainer:
     """Return the part of a job's workload. In a simulation, ``algorithm`` replaces the one that the job names."""
     algorithm_name = config.site_algorithm.name
     for name in WORKLOAD_OF_ALGORITHM:
@@ -123,13 +123,13 @@ def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) ->
     # for another trainer, and get only the checks that were written for that model.
     belongs_to_model = algorithm_name in MODEL_OF_ALGORITHM
     if algorithm_name in WORKLOAD_OF_ALGORITHM and not belongs_to_model:
-        return part_of_job("trainer", TrainerPart, None, algorithm_name)
+        return part_of_job("trainer", WorkloadTrainer, None, algorithm_name)
     return trainer_part_of_model(None if config.trainer else config.model.name)
 
 
-def trainer_part_of_model(model: str | None) -> TrainerPart:
+def trainer_part_of_model(model: str | None) -> WorkloadTrainer:
     """Return the part of a built-in model's workload. Pass ``None`` for a custom trainer."""
-    return part_of_job("trainer", TrainerPart, model, None)
+    return part_of_job("trainer", WorkloadTrainer, model, None)
 
 
 def built_in_factory(config: ClientConfig) -> TrainerFactory:

@@ -1,6 +1,6 @@
 """The questions about a running job that a workload answers in its ``status.py``.
 
-A workload is a kind of job with its own folder in `fedjob_workloads`. It subclasses `StatusRules`, and names an
+A workload is a kind of job with its own folder in `fedjob_workloads`. It subclasses `WorkloadStatus`, and names an
 instance ``STATUS``. The decision asks it for warnings after each committed round, and whether a failed attempt at a
 round is final. All methods are pure.
 """
@@ -17,7 +17,7 @@ from fedjob_protocol._registry.workloads import part_of_job
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 
 
-class StatusRules:
+class WorkloadStatus:
     """A workload's warnings and failures. The defaults serve the jobs without a workload."""
 
     has_permanent_errors: ClassVar[bool] = False
@@ -43,6 +43,6 @@ class StatusRules:
         return None
 
 
-def status_rules_of(spec: FederatedJobSpec) -> StatusRules:
+def status_rules_of(spec: FederatedJobSpec) -> WorkloadStatus:
     """Return the status rules of an accepted job's workload."""
-    return part_of_job("status", StatusRules, built_in_model_name(spec), spec.strategy.name)
+    return part_of_job("status", WorkloadStatus, built_in_model_name(spec), spec.strategy.name)

@@ -50,7 +50,7 @@ def _checked(model: type[Model], ordinal: int, device: str) -> type[StackedDesce
 
         on_device = partial(choice._on_gpu, ordinal)  # noqa: SLF001 - of this package
         descent_class = type("OnGpu", (StackedRegressions,), {"link": choice.LINKS[model], "on_device": on_device})
-    with choice._trying():  # noqa: SLF001 - it turns any error into `GpuUnavailableError`
+    with choice._errors_as_unavailable():  # noqa: SLF001 - it turns any error into `GpuUnavailableError`
         tiny_model = Mlp(MlpParameters(hidden_sizes=(4,))) if model is Mlp else model()
         _try_out(descent_class, tiny_model)
     return descent_class
