@@ -40,7 +40,7 @@ from fedjob_client._models.weighted import weighted_gradient
 from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import count_patients, patient_total
 from fedjob_protocol._registry.builtin import MODELS, implementation
@@ -48,7 +48,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import MAX_LABELS
-from fedjob_protocol.config import Device, Role
+from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.training import SgdParameters
 
 EVALUATION_ROWS: Final = 4096
@@ -457,3 +457,10 @@ def _warn_of_scales(split: Split) -> None:
 
 def _shape(shapes: Mapping[str, tuple[int, ...]], name: str) -> str:
     return f"{name!r} with shape {list(shapes[name])}" if name in shapes else f"no {name!r}"
+
+
+def built_in_factory(config: ClientConfig) -> TrainerFactory:
+    """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
+    from fedjob_client._compat import workloads  # noqa: PLC0415 - it imports this module
+
+    return workloads.built_in_factory(config)

@@ -30,7 +30,6 @@ SPLIT: Final[dict[str, list[str]]] = {
         "._compat.runners",
     ],
     ".app": ["._compat.runners"],
-    ".builtin": ["._tables.workload"],
     ".data": [],
     ".flower": [
         ".flower._takeover",

@@ -72,7 +72,7 @@ class SiteTable:
         """Create the subclass that the model's workload has, if the caller has not chosen one."""
         if cls is not SiteTable:
             return object.__new__(cls)
-        from fedjob_client._compat.site_table import table_type_of  # noqa: PLC0415 - it imports this module
+        from fedjob_client._compat.workloads import table_type_of  # noqa: PLC0415 - it imports this module
 
         return object.__new__(table_type_of(model))
 
