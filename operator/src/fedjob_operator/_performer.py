@@ -56,7 +56,7 @@ RECHECK_SECONDS = 30.0
 ASK_SECONDS = 5.0
 """Interval between requests for the list of clients."""
 URGENT_SECONDS = 0.15
-"""The same interval while clients at sites are about to register."""
+"""Interval between requests for the list of clients while clients at sites are about to register."""
 MAX_HUB_DELAY_SECONDS = 1.0
 """Longest back-off of an active job's announcement: its sites may be waiting to hear of the aggregator."""
 ORIGIN_SECONDS = 2.0
@@ -80,7 +80,7 @@ class Performer:
 
     def __post_init__(self) -> None:
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        """By key; each ends when the action may be repeated."""
+        """The task of each action, by the action's key. It ends when the action may be repeated."""
         self._failures: dict[str, int] = {}
         self._wanted: dict[str, Action] = {}
         self._announced: Action | None = None

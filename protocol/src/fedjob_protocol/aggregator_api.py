@@ -94,7 +94,7 @@ class KnownMember(Answer):
     index: ClientIndex
     url: str | None = None
     name: str | None = Field(default=None, exclude_if=is_absent)
-    """Its name in ``external.members``."""
+    """The member's name in ``external.members``."""
     token_digest: str | None = Field(default=None, exclude_if=is_absent)
     """Digest of the token with which it has registered."""
 
@@ -103,9 +103,9 @@ class ReplacedClients(Answer):
     """Answer of ``GET`` and ``POST /v1/clients``."""
 
     clients: list[ClientReplacements]
-    """By index; clients without replacements are left out."""
+    """The clients that have replacements, in the order of their indices."""
     members: tuple[Member, ...] = ()
-    """By index."""
+    """The members, in the order of their indices."""
 
 
 class ReplicaRole(StrEnum):
@@ -206,7 +206,7 @@ class StrategySettings(Message):
     """The name of a built-in strategy, or of one that is installed in the aggregator."""
     parameters: dict[str, Any] = Field(default_factory=dict)
     traits: Traits | None = Field(default=None, exclude_if=is_absent)
-    """Of an algorithm that is not built in, as the manifest declares them."""
+    """The traits of an algorithm that is not built in, as the manifest declares them."""
 
 
 class ModelReference(Message):
@@ -272,7 +272,7 @@ class RoundSpec(Message):
     """Keep the record open for an evaluation after the commit."""
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
     survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
-    """In round 0 of a job on tables, for its record."""
+    """The survey of a job on tables, for the record of round 0."""
     num_clients: int | None = Field(default=None, ge=1, exclude_if=is_absent)
     """Clients of the job, for an algorithm that may leave some out. Default: the participants."""
     has_hosts: bool = Field(default=False, exclude_if=is_absent)
@@ -298,7 +298,7 @@ class Notice(StrEnum):
     """A remark of a client on its training. A fixed word cannot quote a site's data."""
 
     SECRET_NOISE = "SecretNoise"  # noqa: S105 - not a password
-    """Its random numbers do not follow from the job's seed."""
+    """The client's random numbers do not follow from the job's seed."""
     ROUNDED = "Rounded"
     """Rounding loses a real part of its update."""
     TENSORS_MISSING = "TensorsMissing"
@@ -307,7 +307,7 @@ class Notice(StrEnum):
     """It has examples, but did not change the model."""
     NON_FINITE_LOSS = "NonFiniteLoss"
     DATA_CHANGED = "DataChanged"
-    """Its files are no longer those that its process began with."""
+    """The client's files are no longer those that its process began with."""
     STATE_NOT_KEPT = "StateNotKept"
     """It has state, and no folder that outlasts its pod or process."""
     STATE_NOT_STORABLE = "StateNotStorable"
@@ -332,11 +332,11 @@ class TrainingReport(Provenance):
     notices: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
     """Members of `Notice`; strings, because a newer peer may know more."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
-    """With differential privacy for records: of this client in this job, including this training."""
+    """The privacy budget for records that this client has spent in this job, including this training."""
     state_since: RoundNumber | None = Field(default=None, exclude_if=is_absent)
     """If the client keeps state: the round in which that began."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
-    """Its classes and base. A record has them in `RoundRecord.meanings` instead."""
+    """The client's classes and base model. A record has them in `RoundRecord.meanings` instead."""
 
 
 class Contribution(TrainingReport):
@@ -518,9 +518,9 @@ class RoundRecord(Answer):
     fingerprint: dict[str, str] = Field(default_factory=dict)
     """Versions in the aggregator that the bits of the result may depend on; see also `Contribution.machine`."""
     survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
-    """In round 0 of a job on tables."""
+    """The survey of the clients' data, in round 0 of a job on tables."""
     description: ModelDescription | None = Field(default=None, exclude_if=is_absent)
-    """In round 0, if the trainer describes its tensors."""
+    """The roles and types of the model's tensors, in round 0, if the trainer describes them."""
     fit: Fit | None = Field(default=None, exclude_if=is_absent)
     """If the algorithm fits a regression."""
     confounded: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
@@ -573,7 +573,7 @@ class RoundView(Answer):
     sum_rule: SumRule | None = Field(default=None, exclude_if=is_absent)
     """While open, if the round takes partial sums or is a secure sum."""
     roster: Roster | None = Field(default=None, exclude_if=is_absent)
-    """Of a secure sum, while masking and unmasking."""
+    """The list of a secure sum's parties, while masking and unmasking."""
     restarted: ClientIndex | None = Field(default=None, exclude_if=is_absent)
     """The party whose restart during the queries has ended the attempt. Nobody has failed, so another can follow."""
 

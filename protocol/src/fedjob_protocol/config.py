@@ -199,7 +199,7 @@ class ClientConfig(Message):
     epochs: int | None = Field(default=None, ge=1)
     """Epochs per round, for the policy of a member's site."""
     local_steps: int | None = Field(default=None, ge=1, exclude_if=is_absent)
-    """The same for steps in place of epochs. An older client refuses the field, and so the job."""
+    """Steps per round in place of epochs, for a site's policy. An older client refuses the field, and so the job."""
     newton: bool = Field(default=False, exclude_if=is_absent)
     """The released way to name the algorithm Newton."""
     algorithm: StrategySettings | None = Field(default=None, exclude_if=is_absent)
@@ -213,10 +213,10 @@ class ClientConfig(Message):
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy. An older client refuses the field, and so the job."""
     baseline: BaselineConfig | None = Field(default=None, exclude_if=is_absent)
-    """With ``training.localBaseline``. An older client refuses the field, and so the job."""
+    """The settings of ``training.localBaseline``. An older client refuses the field, and so the job."""
     training: TrainingConfig | None = Field(default=None, exclude_if=is_absent)
-    """With settings that some trainers cannot follow, so that they refuse the job at their start. Tasks have the ones
-    that count."""
+    """The training settings, if some trainers cannot follow them and have to refuse the job at their start. Tasks have
+    the settings that count."""
 
     @property
     def keeps_comparison(self) -> bool:

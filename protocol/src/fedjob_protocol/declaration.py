@@ -55,7 +55,7 @@ class ModelTraits(Message):
     """The attribute ``traits`` of a built-in model. Programs decide by these, never by its name."""
 
     title: str = ""
-    """Its name in a report."""
+    """The model's name in a report."""
     outcome: Outcome = Outcome.CLASSES
     is_binary: bool = False
     """It takes exactly two classes."""
@@ -66,7 +66,7 @@ class ModelTraits(Message):
     """The linear predictor is the mean, so the outcome of a table can be standardised."""
     has_intercept: bool = True
     has_dispersion: bool = False
-    """Its loss is half the squared error, and the variance is estimated from that. Intervals then use Student's t."""
+    """True if the loss is half the squared error, which gives the variance. Intervals then use Student's t."""
     ratio: str | None = None
     """The name of the exponential of a coefficient, if it has a meaning."""
     predictor: str = ""
@@ -74,7 +74,7 @@ class ModelTraits(Message):
     assumptions: str = ""
     """A sentence for the methods of a report."""
     learning_rate: float = 0.1
-    """For standardised inputs, in a drafted manifest."""
+    """The learning rate in a drafted manifest, which suits standardised inputs."""
     data_set: str | None = None
     """The only data set that it takes: ``images`` or ``texts``. Such a model fine-tunes a pretrained base."""
     generates_text: bool = False
@@ -86,7 +86,7 @@ class ModelTraits(Message):
     has_open_label: bool = False
     """The label decides between classes and values, instead of `outcome`."""
     uses_all_cores: bool = False
-    """Its results do not depend on its threads, so a client without ``--threads`` gives it all cores."""
+    """True if results do not depend on the threads, so a client without ``--threads`` gives the model all cores."""
     is_forest: bool = False
     """A released name for `takes_raw_inputs` with `has_open_label`. Programs decide by those two."""
 

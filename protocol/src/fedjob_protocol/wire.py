@@ -56,7 +56,11 @@ class Message(LazyModel):
 
 
 class Answer(Message):
-    """An answer. Unknown fields are ignored, so that an older program can read a newer one's."""
+    """An answer or a stored record. Unknown fields are ignored, so that an older program can read a newer one's.
+
+    Records in files, annotations and the status need that too: an older command line may read them, and so may an
+    older program after a rollback. The same holds for requests between programs that are upgraded separately.
+    """
 
     model_config = ConfigDict(extra="ignore")
 

@@ -45,7 +45,7 @@ _FORBIDDEN: Final = re.compile(
 )
 NO_PERMISSION: Final = "you need permission to "
 """Start of the message about a missing permission."""
-ASK_FOR_IT: Final = "; ask your cluster's administrator"
+ASK_ADMINISTRATOR: Final = "; ask your cluster's administrator"
 
 
 class Cluster:
@@ -227,4 +227,4 @@ def with_permission(message: str) -> str:
         return message
     verb, resource, namespace = missing.groups()
     place = f"namespace {namespace}" if namespace else "the whole cluster"
-    return f"{NO_PERMISSION}{verb} {resource} in {place}{ASK_FOR_IT}"
+    return f"{NO_PERMISSION}{verb} {resource} in {place}{ASK_ADMINISTRATOR}"

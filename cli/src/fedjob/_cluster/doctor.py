@@ -14,9 +14,9 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob._cluster.client import ASK_FOR_IT, NO_PERMISSION, RESOURCE, UNREACHABLE, Cluster
+from fedjob._cluster.client import ASK_ADMINISTRATOR, NO_PERMISSION, RESOURCE, UNREACHABLE, Cluster
 from fedjob._cluster.federation import named_federations, parse_federation
-from fedjob._cluster.operators import OURS, deployments, find_operators, visible
+from fedjob._cluster.operators import PART_OF_FEDJOB, deployments, find_operators, visible
 from fedjob._errors import EXIT_FAILED, FedjobError
 from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS
 from fedjob_operator._api.federation_resource import FEDERATION_RESOURCE
@@ -124,7 +124,8 @@ class Finding:
 
 
 def _skipped(check: str, why: str) -> Finding:
-    return Finding(check=check, found=f"not checked: {why.replace(ASK_FOR_IT, '')}", is_skipped=True)
+    """Return a skipped check, without the advice to ask an administrator: `verdict` gives that once for all."""
+    return Finding(check=check, found=f"not checked: {why.replace(ASK_ADMINISTRATOR, '')}", is_skipped=True)
 
 
 def check_cluster(cluster: Cluster) -> list[Finding]:
@@ -272,7 +273,9 @@ def _images(cluster: Cluster) -> Finding:
         return _skipped("images", hidden + operators.refusal if operators.refusal else "no operator is installed")
     namespaces = {operator["metadata"]["namespace"] for operator in operators.items}
     operator_pods = [
-        pod for pod in visible(cluster, PODS, labelSelector=OURS).items if pod["metadata"]["namespace"] in namespaces
+        pod
+        for pod in visible(cluster, PODS, labelSelector=PART_OF_FEDJOB).items
+        if pod["metadata"]["namespace"] in namespaces
     ]
     # A pod that waits for a user's own image says nothing about the chart's.
     job_pods = [pod for pod in cluster.pods(JOB_LABEL) if used.issuperset(unavailable_images(pod))]

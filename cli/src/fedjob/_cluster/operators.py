@@ -15,7 +15,8 @@ from fedjob_operator._adapters.kube.documents import DEPLOYMENTS, LEASES, PODS, 
 from fedjob_operator._api.types import Document
 
 LEASE: Final = "fedjob-operator"
-OURS: Final = "app.kubernetes.io/part-of=fedjob"
+PART_OF_FEDJOB: Final = "app.kubernetes.io/part-of=fedjob"
+"""The label selector by which operators' Deployments and pods are found."""
 _NAMESPACES: Final = "--namespaces="
 _CHARTS_POD: Final = re.compile(r"[a-z0-9.-]+-operator-[b-df-hj-np-tv-xz24-9]{1,10}-?[b-df-hj-np-tv-xz24-9]{5}")
 """Name of a pod of the chart's Deployment; Kubernetes makes its suffixes from these characters."""
@@ -50,7 +51,7 @@ def watches(operator: Document, namespace: str) -> bool:
 
 def deployments(cluster: Cluster) -> Visible:
     """Return the Deployments of the operators that run the jobs of the current namespace."""
-    operators = visible(cluster, DEPLOYMENTS, labelSelector=OURS)
+    operators = visible(cluster, DEPLOYMENTS, labelSelector=PART_OF_FEDJOB)
     return Visible(
         [operator for operator in operators.items if watches(operator, cluster.current_namespace)], operators.refusal
     )
@@ -75,7 +76,7 @@ def find_operators(cluster: Cluster) -> Operators:
     leases = visible(cluster, LEASES, fieldSelector=f"metadata.name={LEASE}")
     operators: list[Document] = []
     with suppress(ClusterError):  # the Leases alone show whether any is running
-        operators = visible(cluster, DEPLOYMENTS, labelSelector=OURS).items
+        operators = visible(cluster, DEPLOYMENTS, labelSelector=PART_OF_FEDJOB).items
     watching = [operator for operator in operators if watches(operator, cluster.current_namespace)]
     all_homes = {operator["metadata"]["namespace"] for operator in operators}
     watching_homes = {operator["metadata"]["namespace"] for operator in watching}

@@ -32,11 +32,11 @@ PROGRAM: Final = "fedjob_client._checks.memory_probe"
 FORKED_MEGABYTES: Final = {"numpy": 22, "sklearn": 22, "torch": 160}
 """Memory of a forked client without its data, by its largest library."""
 SPAWNED_MEGABYTES: Final = {"numpy": 60, "sklearn": 120, "torch": 280}
-"""The same without a fork server."""
+"""Memory of a client that starts without a fork server, without its data, by its largest library."""
 COPIED_BYTES: Final = 100 * 10**6
 """Added to a measured, forked client, for the shared pages of PyTorch that it copies and for its HTTP server."""
 AMPLE_BYTES: Final = 2 * 10**9
-"""With so much for each process, a custom trainer is not measured, which takes seconds."""
+"""The memory for each process from which a custom trainer is not measured, since that takes seconds."""
 
 
 def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERVER) -> int:

@@ -34,7 +34,7 @@ class LogLine(NamedTuple):
     program: str
     """The process or pod that wrote it."""
     line: str
-    """Its text."""
+    """The text of the line."""
 
     @override
     def __str__(self) -> str:

@@ -45,7 +45,7 @@ TRIAL: Final = "fedjob_client._checks.trial"
 NOT_INSTALLED: Final = 3
 """Exit code of the trial if a module that the trainer needs is not installed."""
 MAX_LIMITED_CLIENTS: Final = 32
-"""With more clients, a trial divides all examples: the parts are small, and a sample would leave some empty."""
+"""The most clients for which a trial samples the examples. With more, a sample would leave some parts empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

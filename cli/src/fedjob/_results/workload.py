@@ -71,7 +71,7 @@ class WorkloadExport:
     """A workload's formats and words for results. These defaults serve a job that belongs to no workload."""
 
     formats: ClassVar[Mapping[str, ModelFormat]] = {}
-    """Its formats by the value of ``--format``, besides safetensors, npz and pt."""
+    """The workload's formats by the value of ``--format``, besides safetensors, npz and pt."""
     remedies: ClassVar[Mapping[Reason, str]] = {}
     """The advice of `fedjob describe` by the cause of a failure, where the usual advice does not fit."""
     later_rounds: ClassVar[str] = "the later rounds"

@@ -49,7 +49,7 @@ _CODE_BY_NAME: Final = MappingProxyType(
         "CUDA_ERROR_UNSUPPORTED_PTX_VERSION": 222,
     }
 )
-"""For exceptions of ``cuda.core``, which have the name of a result in their message, and no code."""
+"""CUDA's error codes by name, since exceptions of ``cuda.core`` have only the name in their message."""
 _CODE_ATTRIBUTES: Final = MappingProxyType(
     {"CudaAPIError": "code", "CudaRuntimeAPIError": "code", "AcceleratorError": "error_code"}
 )

@@ -43,13 +43,17 @@ class VolumeRecord(Answer):
     """All that a job needs to continue a volume, besides its content."""
 
     volume: KeptVolume
+    """The names of the aggregators' claims, and the first job that used them."""
     namespace: str
     claim_uid: str = ""
     """Unique id of the claim when this was written. If the claim has another one, it was restored from a backup."""
     spec: FederatedJobSpec | None = None
     layout: tuple[LayoutEntry, ...] = ()
+    """The range of client indices of each client group, which a continuing job has to keep."""
     columns: ColumnsStatus | None = None
+    """The model's columns and their order, for the data set ``csv``."""
     late_indices: tuple[Index, ...] = ()
+    """The clients that ``lateJoiners: Refuse`` has excluded, since they were not ready at the start."""
     privacy_digest: str | None = None
     """Digest of ``spec.privacy``. It is set only if the spec is too large to be recorded."""
     sites: tuple[Label, ...] | None = Field(default_factory=_default_sites, exclude_if=is_absent)
@@ -86,6 +90,7 @@ def record_of(claim: Document) -> VolumeRecord | None:
         return VolumeRecord.model_validate(json.loads(text))
     metadata = claim["metadata"]
     labels = as_object(metadata.get("labels"))
+    # A job has at most 7 aggregators (spec.aggregator.replicas), with the indices 0 to 6.
     has_aggregator_name = re.search(r"-aggregator-[0-6]$", metadata["name"])
     may_have_rounds = has_aggregator_name or annotation(claim, VOUCHED_ANNOTATION)
     names_job = JOB_LABEL in labels and JOB_UID_LABEL in labels

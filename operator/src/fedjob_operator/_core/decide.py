@@ -96,7 +96,7 @@ JOIN_SECONDS: Final = 30.0
 RIVAL_SECONDS: Final = 25.0
 """Time before pods of another operator are replaced: if it is active, it returns after 15 s."""
 RIVAL_GONE_SECONDS: Final = 900.0
-"""The same time if the other operator has taken the job back before, since it then pauses for up to 10 minutes."""
+"""Time before another operator's pods are replaced if it has taken the job back: it then pauses up to 10 minutes."""
 
 
 def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platform = LOCAL) -> Step:

@@ -22,7 +22,7 @@ from fedjob_protocol._tables.summary import Basis
 
 _SUSPICIOUS_AUC: Final = 0.999
 _MIN_ROWS_FOR_SUSPICION: Final = 100
-"""With fewer rows, a good model may order all of them rightly by chance."""
+"""The fewest rows for suspecting a perfect score. With fewer, a good model may order all rightly by chance."""
 _FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are held out|to evaluate)")
 """A site's refusal to evaluate few rows. The report rewords it, since the data have no error.
 

@@ -87,7 +87,7 @@ class Announcement(Message):
     message: ShortText = ""
     aggregator: Upstream | None = None
     model: ModelOrigin | None = None
-    """Of a complete job, with digest and token: the hub fetches it for the sites. Other files are sent with ``PUT``."""
+    """The model of a complete job, with digest and token. The hub fetches it; other files are sent with ``PUT``."""
 
 
 class Participation(Answer):
@@ -128,7 +128,7 @@ class FederationView(Answer):
     url: Url
     version: Name
     authority: Certificate | None = None
-    """Of the hub's own certificate, for a proxy in front of it."""
+    """The authority that has issued the hub's own certificate, for a proxy in front of the hub."""
     sites: tuple[SiteView, ...] = ()
     jobs: tuple[JobView, ...] = ()
     """All active jobs and the latest others, oldest first."""

@@ -47,9 +47,9 @@ class OfferedDataSet(Answer):
     is_unavailable: bool = Field(default=False, exclude_if=is_absent)
     """True while the site's file is absent or cannot be read."""
     label: Name | None = Field(default=None, exclude_if=is_absent)
-    """Of pictures or texts: the column with their classes. Folders and texts for a language model have none."""
+    """The column with the classes of images or texts. Folders and texts for a language model have none."""
     classes: _Names | None = Field(default=None, exclude_if=is_absent)
-    """Of pictures or texts; ``None`` if the policy lists none."""
+    """The classes of images or texts; ``None`` if the policy lists none."""
 
 
 class SiteOffer(Answer):

@@ -23,7 +23,7 @@ class JobScope(Message):
     config: ClientConfig
     """Data, columns, model, trainer, algorithm and privacy, as the first site gets them."""
     sites: tuple[Label, ...] = Field(min_length=1, max_length=MAX_SITES)
-    """In the order of their indices."""
+    """The names of the job's sites, in the order of their indices."""
     min_sites: int = Field(ge=1)
     """Fewest of them with which the job runs."""
     is_sampled: bool = False
@@ -33,7 +33,7 @@ class JobScope(Message):
     rounds: RoundNumber
     """The last round that a site answers."""
     training: TrainingConfig
-    """Of every round, apart from the seed, which follows from the job's."""
+    """The training settings of every round, apart from the seed, which follows from the job's."""
     lowers_learning_rate: bool = False
     """True if a schedule or a recovery may ask for a lower rate than that of `training`."""
     strategy: Name
@@ -42,9 +42,9 @@ class JobScope(Message):
     evaluates: bool = False
     """True if the sites evaluate models."""
     code: Sha256Digest | None = None
-    """Of the archive that the sites import trainer and algorithm from."""
+    """The digest of the archive that the sites import trainer and algorithm from."""
     init_from: Sha256Digest | None = None
-    """Of the model that the job begins with."""
+    """The digest of the model that the job begins with."""
 
     @property
     def digest(self) -> str:

@@ -31,9 +31,9 @@ class Verdict(StrEnum):
     """Approved, but the site has not confirmed the list of keys."""
     APPROVED = "Approved"
     REJECTED = "Rejected"
-    """By a person."""
+    """A person has declined the job."""
     REFUSED = "Refused"
-    """By the policy, also for the rows, or for a missing library or file; the site may still change that."""
+    """The policy forbids the job or its rows, or a library or file is missing. The site may still change that."""
     # The hub adds these.
     NOT_JOINED = "NotJoined"
     UNANSWERED = "Unanswered"

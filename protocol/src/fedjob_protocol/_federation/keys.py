@@ -4,7 +4,11 @@ The *hub* is a federation's server, which hands out the list of keys. It could g
 sites' people compare its *code*, a short digest, among themselves. A *succession* replaces a site's key by a new one.
 
 A *statement* is a digest to be signed. Each kind has a label of its own, such as ``login``, so that a signature for one
-purpose cannot be used for another.
+purpose cannot be used for another. The type `Identity` is a public key, and an argument ``hub`` of that type is the
+hub's first key, `HubIdentity.id`.
+
+A site *joins* once, by signing the *secret* of its invitation. To log in, it sends a random *nonce*. The hub signs that
+together with a *challenge* of its own, and the site signs the challenge. So neither signature can be replayed.
 """
 
 from base64 import b32encode
@@ -19,7 +23,7 @@ from fedjob_protocol._privacy.secure_api import Identity, digest_of
 from fedjob_protocol.wire import Answer, Url
 
 CODE_BYTES: Final = 20
-"""Long enough that a dishonest hub needs 2^80 tries to find two lists with the same code."""
+"""The length of a code. With 160 bits, a dishonest hub needs 2^80 tries to find two lists with the same code."""
 MAX_SUCCESSIONS: Final = 100
 
 
@@ -31,11 +35,13 @@ class HubIdentity(Answer):
     """The hub's first key, which names the federation in all signatures."""
     url: Url
     key: Identity
+    """The public key with which the hub signs under this identity."""
     authority: Certificate | None = None
-    """Of the certificate at `url`; ``None`` if another authority signs it, or without TLS."""
+    """The hub's own issuer of the TLS certificate at `url`; ``None`` if another one signs it, or without TLS."""
     number: int = Field(default=1, ge=1)
+    """The position of this identity in the hub's history of identities, from 1."""
     signature: Signature | None = None
-    """Of `statement`, by the key of the number before."""
+    """The signature of `statement` by the hub's previous key. The first identity has none."""
 
     @property
     def statement(self) -> str:
@@ -59,9 +65,9 @@ class Succession(Answer):
     old: Identity
     new: Identity
     signature: Signature
-    """Of `succession_statement`, by the old key."""
+    """The signature of `succession_statement` by the old key, which authorises the change."""
     proof: Signature
-    """Of the same, by the new one."""
+    """The signature of `succession_statement` by the new key, which proves that the site holds it."""
 
     def is_valid(self, hub: Identity, site: str) -> bool:
         """Return whether both keys have signed it for this site of this federation."""
@@ -70,7 +76,7 @@ class Succession(Answer):
 
 
 class SiteKey(Answer):
-    """An entry of the list."""
+    """A site's current public key, as an entry of `KeyList`."""
 
     name: Label
     key: Identity
@@ -89,9 +95,9 @@ class KeyList(Answer):
     """The sites that have joined, in the order of their invitations. Answer of ``GET /v1/site/keys``."""
 
     hub: Identity
-    """`HubIdentity.id`."""
+    """The hub's first key, which names the federation."""
     number: int = Field(ge=0)
-    """Rises with each change."""
+    """The version of the list, which rises with each change."""
     sites: tuple[SiteKey, ...] = Field(default=(), max_length=MAX_SITES)
 
     @model_validator(mode="after")
@@ -103,7 +109,7 @@ class KeyList(Answer):
 
     @property
     def parties(self) -> dict[str, Identity]:
-        """The keys by name, as a rule for secure sums lists them."""
+        """The public keys by site, in the form in which a site's policy lists the parties of secure sums."""
         return {site.name: site.key for site in self.sites}
 
     @property

@@ -41,14 +41,14 @@ class ChallengeRequest(Answer):
 
 
 class Challenge(Answer):
-    """Its answer."""
+    """Answer of ``POST /v1/site/challenge``."""
 
     challenge: Secret
-    """For one login, within a minute."""
+    """A value for the site to sign. It is valid for one login, within a minute."""
     history: tuple[HubIdentity, ...] = Field(max_length=1000)
     """All identities of the hub, oldest first."""
     signature: Signature
-    """Of ``challenge_statement``, by the newest."""
+    """The signature of ``challenge_statement`` by the hub's newest key."""
 
 
 class Join(Answer):
@@ -58,7 +58,7 @@ class Join(Answer):
     secret: Secret = Field(repr=False)
     key: Identity
     signature: Signature
-    """Of ``join_statement``."""
+    """The site's signature of ``join_statement``."""
 
 
 class Login(Answer):
@@ -67,11 +67,11 @@ class Login(Answer):
     site: Label
     challenge: Secret
     signature: Signature
-    """Of ``login_statement``."""
+    """The site's signature of ``login_statement``."""
 
 
 class Session(Answer):
-    """Its answer. After ``bad-token`` an agent logs in again; ``forbidden`` means that it is no member any more."""
+    """Answer to a login. After ``bad-token`` an agent logs in again; after ``forbidden`` it is no member any more."""
 
     credential: Secret = Field(repr=False)
 
@@ -88,7 +88,7 @@ class AgentPoll(Answer):
     """The newest list of keys that the site accepts."""
     max_jobs: int | None = Field(default=None, ge=1)
     decisions: dict[Identifier, Decision] = Field(default={}, max_length=MAX_JOBS)
-    """By job. The hub keeps the earlier decisions on other jobs."""
+    """The site's decisions, by job. The hub keeps the earlier decisions on other jobs."""
     is_stopping: bool = False
 
 
@@ -107,7 +107,7 @@ class JobNotice(Answer):
     member_pass: Secret | None = Field(default=None, repr=False)
     """Set while the site is to run its member. It stays the same when the hub starts again."""
     files: tuple[FileInfo, ...] = Field(default=(), max_length=16)
-    """Those that this site may fetch: the code if it accepts code, and the results if it has approved the job."""
+    """The files that this site may fetch: the code if it accepts code, and the results if it has approved the job."""
 
 
 class Notice(Answer):

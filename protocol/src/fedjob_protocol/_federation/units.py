@@ -24,7 +24,7 @@ from fedjob_protocol.wire import MAX_MESSAGE
 OUTCOME: Final = ("label", "time", "event")
 """The entries of ``data.parameters`` that name the columns of the outcome."""
 Columns: TypeAlias = Mapping[str, Mapping[str, OfferedColumn]]
-"""By the column's key, and then by the sites that offer it."""
+"""Offered columns, by the column's key and then by the site that offers it."""
 
 
 def offered_columns(offers: Mapping[str, SiteOffer | None], data: str) -> Columns:

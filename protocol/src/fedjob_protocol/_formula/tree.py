@@ -44,7 +44,7 @@ class Node(Message):
 
     kind: Literal["Column", "Number", "Text", "Constant", "Call"]
     name: str = ""
-    """Of the column, constant, function or operator; or the text. Parentheses are the function ``(``."""
+    """The name of the column, constant, function or operator, or a literal text. Parentheses are the function ``(``."""
     number: float = 0.0
     arguments: tuple["Node", ...] = ()
     """A chain such as ``a + b + c`` is one call, so that a long formula is not a deep one."""

@@ -237,7 +237,7 @@ class ClientInfo(Answer):
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
-    """Its classes and base, as far as they are known before its first step."""
+    """The client's classes and base model, as far as they are known before its first step."""
     device_problem: Line | None = Field(default=None, exclude_if=is_absent)
     """The reason why the client trains on the CPU although ``device`` allows a GPU."""
     idle_gpus: Line | None = Field(default=None, exclude_if=is_absent)
@@ -245,7 +245,7 @@ class ClientInfo(Answer):
     is_backend_unknown: bool = Field(default=False, exclude_if=is_absent)
     """True if `backend` is ``cpu`` only because the trainer does not say where it computes."""
     identity: Identity | None = Field(default=None, exclude_if=is_absent)
-    """With secure sums: its public key."""
+    """The client's public key, in a job with secure sums."""
     steps: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
     """The purposes that it takes at ``/v1/steps``. Without them, it has the routes of release 0.2.0."""
 

@@ -39,7 +39,7 @@ class ReadyWithReports(ReadyReport):
     """Body of ``PUT /v1/rounds/{r}/ready/{party}``. An aggregator of release 0.2.0 refuses the reports."""
 
     reports: dict[ClientIndex, TrainingReport] = Field(default={}, max_length=MAX_PARTICIPANTS)
-    """By client, for the record of the round."""
+    """The training report of each client, for the record of the round."""
 
 
 class RosterTask(Message):
@@ -49,7 +49,7 @@ class RosterTask(Message):
     sum: SumName
     roster: Roster
     destination: Destination | None = None
-    """For an update."""
+    """The place to upload to, if the input is an update."""
 
 
 class RevealTask(Message):
@@ -66,10 +66,10 @@ class PartyView(Answer):
     sum: SumName
     ready: Ready | None = None
     blank: SiteSummary | None = None
-    """Of a survey: the columns and classes as the manifest declares them, without any figure."""
+    """The columns and classes of a survey as the manifest declares them, without any figure."""
     is_masked: bool = False
     masked: Annotated[str, Field(max_length=900_000)] | None = None
-    """Of a survey or an evaluation: the masked input in base64."""
+    """The masked input of a survey or an evaluation, in base64."""
     seed: Bytes32 | None = Field(default=None, repr=False)
     reason: Line | None = None
     """Set if it has no input, or refuses a step."""

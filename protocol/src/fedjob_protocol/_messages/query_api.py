@@ -35,16 +35,16 @@ class QueryPlan(Message):
     url: Url
     """A party appends a slash and the number of its message."""
     identities: dict[ClientIndex, Identity] | None = Field(default=None, max_length=MAX_PARTIES, exclude_if=is_absent)
-    """Of a secure sum: all its parties, as they have told the operator. So an aggregator cannot add one."""
+    """The keys of all parties of a secure sum, as they have told the operator. So an aggregator cannot add a party."""
 
 
 class Joining(Message):
     """A party's first message in an attempt."""
 
     clients: tuple[ClientIndex, ...] = Field(min_length=1, max_length=10_000)
-    """Those whose answers it adds up."""
+    """The clients whose answers the party adds up."""
     ready: Ready | None = Field(default=None, exclude_if=is_absent)
-    """Of a secure sum: its signed, fresh key."""
+    """The party's signed, fresh key, in a secure sum."""
 
 
 class QuerySession(Message):
@@ -63,8 +63,8 @@ class Posed(Message):
 
     number: int = Field(ge=1)
     shape: Shape | None
-    """Of the answer; ``None``: the queries have ended."""
+    """The shape of the answer; ``None`` once the queries have ended."""
     about: str = ""
     arrays: dict[str, Shape] = Field(default={})
     roster: Roster | None = Field(default=None, exclude_if=is_absent)
-    """With the first query of a secure sum."""
+    """The list of a secure sum's parties, which comes with its first query."""

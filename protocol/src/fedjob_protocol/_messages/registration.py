@@ -99,7 +99,7 @@ class ListedClient(BaseModel):
     host: str
     """Host that the client connects from."""
     client: int | None
-    """Its index; ``None`` if it was registered by hand."""
+    """The client's index; ``None`` if it was registered by hand."""
     state: str
     """``connected`` or ``lost``."""
     silent_seconds: float

@@ -33,7 +33,7 @@ class Constant(Answer):
     dtype: TypeName
     shape: tuple[Annotated[int, Field(ge=0)], ...]
     data: str
-    """Its bytes in C order, compressed by zlib, in Base64."""
+    """The tensor's bytes in C order, compressed by zlib, in Base64."""
 
 
 class ModelDescription(Answer):
@@ -53,7 +53,7 @@ class ModelDescription(Answer):
     loading: Literal["Whole", "Part", "Peft"] | None = None
     """For PyTorch: whether model and constants are a whole state dict, a part of it, or an adapter of PEFT."""
     adapter_config: FreeForm | None = Field(default=None, exclude_if=is_absent)
-    """Of an adapter: the content of its ``adapter_config.json``."""
+    """The content of ``adapter_config.json``, if the model is an adapter."""
 
     @property
     def metadata(self) -> dict[str, str]:

@@ -214,7 +214,7 @@ class Header:
 
     schema: TensorSchema
     placements: tuple[Placement, ...]
-    """In the order of the data."""
+    """The places of the tensors, in the order of their data."""
     metadata: Mapping[str, str]
     data_begin: int
     """Offset of the data section."""

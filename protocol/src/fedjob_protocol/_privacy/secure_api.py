@@ -63,14 +63,14 @@ class Ready(Message):
     context: Sha256Digest
     """Digest of everything that the parties must agree on: job, purpose, round, model, settings."""
     terms: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
-    """Of a site that demands secure sums: digest of its rule, and of the job's trainer and data."""
+    """The digest of the site's rule and of the job's trainer and data, if the site demands secure sums."""
     attempt: int = Field(ge=1)
     party: ClientIndex
     """Index of the client, or of a host's first one."""
     examples: dict[ClientIndex, Examples] = Field(min_length=1, max_length=10_000)
-    """By client whose data are in the input."""
+    """The number of examples of each client whose data are in the input."""
     names: tuple[Annotated[Line, Field(max_length=MAX_METRIC_NAME)], ...] = Field(default=(), max_length=MAX_METRICS)
-    """Of an evaluation: the names of its metrics besides the usual ones. Of an update: its code's fingerprints."""
+    """The names of an evaluation's metrics besides the usual ones, or the fingerprints of an update's code."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     identity: Identity
     key: Bytes32

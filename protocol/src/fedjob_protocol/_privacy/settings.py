@@ -14,7 +14,7 @@ from pydantic import BeforeValidator, Field, Strict, WithJsonSchema
 from fedjob_protocol.wire import Answer, Message, Number, Whole
 
 MIN_PARTIES: Final = 3
-"""With two, each could subtract its own input from the sum."""
+"""The fewest parties of a secure sum. With two, each could subtract its own input and learn the other's."""
 MAX_PARTIES: Final = 100
 """Each party computes one mask per peer."""
 

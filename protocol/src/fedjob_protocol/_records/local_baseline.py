@@ -48,9 +48,9 @@ class BaselineConfig(Message):
     has_origin: bool = Field(default=False, exclude_if=is_absent)
     """True if the job begins with an existing model, which a client cannot create from the seed."""
     ridge: float = Field(default=0.0, ge=0, le=1e12)
-    """Of Newton."""
+    """The ridge penalty of the strategy Newton."""
     goal: Goal | None = Field(default=None, exclude_if=is_absent)
-    """With secure sums, where each site judges its comparison itself."""
+    """The job's objective. It is set with secure sums, where each site judges its comparison itself."""
 
 
 class ComparedMetric(Answer):
@@ -61,7 +61,7 @@ class ComparedMetric(Answer):
     federated_interval: Interval | None = Field(default=None, exclude_if=is_absent)
     alone_interval: Interval | None = Field(default=None, exclude_if=is_absent)
     difference_interval: Interval | None = Field(default=None, exclude_if=is_absent)
-    """Of federated less alone."""
+    """The interval of the federated model's metric less that of the model trained alone."""
 
 
 class OfBoth(Answer, Generic[Figure]):

@@ -57,15 +57,15 @@ class FrozenSketch(Answer):
     """Frozen parameters, in a form that rounding to another type changes only a little."""
 
     layout: Hash
-    """Of their shapes."""
+    """The hash of the parameters' shapes."""
     tensors: Count
     types: Name
     epsilon: float = Field(ge=0, le=1)
-    """Of the coarsest type."""
+    """The machine epsilon of the parameters' coarsest type."""
     is_partial: bool = Field(default=False, exclude_if=is_absent)
     """True if it leaves out quantised or offloaded parameters."""
     sums: tuple[float, ...] = Field(min_length=SKETCH_SIZE, max_length=SKETCH_SIZE)
-    """Of their values with random signs, after scaling each tensor to the length 1."""
+    """Sums of the parameters' values with random signs, after scaling each tensor to the length 1."""
 
 
 class Meaning(Answer):
@@ -77,7 +77,7 @@ class Meaning(Answer):
     has_conflict: bool = Field(default=False, exclude_if=is_absent)
     """True if the inferred classes of its own data sets contradict each other."""
     base: Hash | None = Field(default=None, exclude_if=is_absent)
-    """Of the trainer's ``base_digest``."""
+    """The hash of the trainer's ``base_digest``."""
     frozen: FrozenSketch | None = Field(default=None, exclude_if=is_absent)
 
 

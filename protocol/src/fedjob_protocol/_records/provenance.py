@@ -30,11 +30,11 @@ class Provenance(Answer):
     """The data and code that a client's process has loaded."""
 
     data_fingerprint: Fingerprint | None = Field(default=None, exclude_if=is_absent)
-    """Of its files, under a key of this client and job that no aggregator has."""
+    """The fingerprint of the client's data files, under a key of this client and job that no aggregator has."""
     trainer_fingerprint: Fingerprint | None = Field(default=None, exclude_if=is_absent)
-    """Of the source files of a trainer that is not built in."""
+    """The fingerprint of the source files of a trainer that is not built in."""
     algorithm_fingerprint: Fingerprint | None = Field(default=None, exclude_if=is_absent)
-    """Of the source files of an algorithm that is not built in."""
+    """The fingerprint of the source files of an algorithm that is not built in."""
 
     @property
     def code(self) -> dict[str, str]:

@@ -35,7 +35,7 @@ from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 
 MAX_MESSAGE_BYTES: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
-"""Of ``prctl``: the signal that the kernel sends when the parent ends."""
+"""The option of ``prctl`` that sets the signal which the kernel sends when the parent ends."""
 PROGRAM_MODULES: Final = (
     "fedjob_aggregator._command",
     "fedjob_client.app",

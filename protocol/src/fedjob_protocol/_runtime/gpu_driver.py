@@ -13,7 +13,7 @@ from typing import Any, Final
 
 LIBRARY: Final = "nvcuda.dll" if sys.platform == "win32" else "libcuda.so.1"
 DEVICE_FILES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd", "/dev/dri", "/dev/accel")
-"""Of NVIDIA's driver, of WSL, of ROCm, and of other vendors."""
+"""The device files of NVIDIA's driver, of WSL, of ROCm, and of other vendors."""
 
 
 def may_have_gpus() -> bool:

@@ -9,7 +9,7 @@ import sys
 from typing import Final
 
 LARGE_BYTES: Final = 64 << 20
-"""For less, touching the pages again would cost more than the memory is worth."""
+"""The smallest need for which free memory is returned. For less, touching the pages again would cost too much."""
 
 
 def make_room(needed_bytes: int) -> None:

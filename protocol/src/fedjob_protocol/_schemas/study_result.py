@@ -64,7 +64,7 @@ class Effect(Answer):
     estimate: float | None = None
     standard_error: float | None = None
     degrees_of_freedom: int | None = None
-    """Of Student's t; otherwise the estimate is taken as normal."""
+    """The degrees of freedom of Student's t; ``None`` if the estimate is taken as normal."""
     reason: Line | None = None
 
 
@@ -77,7 +77,7 @@ class Coefficient(Answer):
     crude: Effect | None = None
     """From the same rows, with this term alone beside offsets, strata and a random intercept."""
     within_sites: Effect | None = None
-    """With a baseline for each site, if the formula has none."""
+    """The effect in a model with a baseline for each site, if the formula has none."""
 
 
 class HypothesisTest(Answer):
@@ -102,14 +102,14 @@ class Regression(Answer):
     """As R gives it: for cox, ordinal and mixed models, -2 times the (restricted) log-likelihood."""
     null_deviance: float | None = None
     parameters: int
-    """Those that are not aliased."""
+    """The number of parameters that are not aliased."""
     residual_deviation: float | None = None
     site_deviation: float | None = None
     """The standard deviation of the random intercepts."""
     thresholds: dict[Line, Effect] = Field(default={})
-    """Of an ordinal model, by names such as ``1|2``."""
+    """The thresholds of an ordinal model, by names such as ``1|2``."""
     tests: tuple[HypothesisTest, ...] = ()
-    """Of each term that has several columns or is an interaction, unless a higher term contains it."""
+    """A test of each term that has several columns or is an interaction, unless a higher term contains it."""
 
 
 class Flow(Answer):
@@ -117,7 +117,7 @@ class Flow(Answer):
 
     offered: int
     eligible: int
-    """In the subset."""
+    """The number of rows in the subset."""
     analysed: int
     missing: dict[Line, int]
     """By variable: the eligible rows in which it has a gap. A row may count several times."""
@@ -128,7 +128,7 @@ class Summary(Answer):
 
     missing: int = 0
     counts: tuple[int, ...] = ()
-    """Of `Characteristic.levels`."""
+    """The number of rows with each of `Characteristic.levels`."""
     mean: float | None = None
     standard_deviation: float | None = None
     quartiles: tuple[float, float, float] | None = None
@@ -144,7 +144,7 @@ class Characteristic(Answer):
     levels: tuple[Line, ...] = ()
     overall: Summary
     groups: tuple[Summary, ...] = ()
-    """For each of `TableOne.groups`; empty if a site withholds them."""
+    """A summary for each of `TableOne.groups`; empty if a site withholds them."""
     standardised_difference: float | None = None
 
 
@@ -201,7 +201,7 @@ class Survival(Answer):
     """Round times from 0, for the axis and the numbers at risk."""
     log_rank: HypothesisTest | None = None
     proportional_hazards: tuple[HypothesisTest, ...] = ()
-    """For each term, and last for all of them."""
+    """A test of proportional hazards for each term, and last for all terms together."""
 
 
 class SiteEffect(Answer):
@@ -231,13 +231,13 @@ class StudyResult(Answer):
     kind: Literal["Study"] = "Study"
     title: Line = "Study"
     version: Line
-    """Of the aggregator that computed them."""
+    """The version of the aggregator that computed the results."""
     model: Line
     outcome: Part
     events: tuple[Line, ...] = ()
     """The values of the outcome that count as the event."""
     other_levels: tuple[Line, ...] = ()
-    """Its other values; all of them in order for an ordinal model."""
+    """The values of the outcome that are not the event; for an ordinal model, all values in order."""
     flow: Flow
     regression: Regression | None = None
     baseline: TableOne | None = None

@@ -88,9 +88,9 @@ class Statistic(Algorithm[Inquiry[QuestionT, ResultT], StatisticSite]):
     """
 
     purpose: ClassVar[Purpose]
-    """Its name in requests, secure sums and the status."""
+    """The statistic's name in requests, secure sums and the status."""
     title: ClassVar[str]
-    """Its name in logs."""
+    """The statistic's name in logs."""
     audit_task: ClassVar[Literal["survey", "evaluate"]] = "survey"
     question_type: ClassVar[type[Message]]
     answer_type: ClassVar[type[Message]] = Answer

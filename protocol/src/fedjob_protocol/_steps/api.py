@@ -46,16 +46,16 @@ class StepTask(Message):
     """Set if the answers go into a secure sum: the attempt at it."""
 
     question: Any = Field(default=None, validate_default=True)
-    """Of a statistic, in the form that it defines. The answers are in the response."""
+    """The question of a statistic, in the form that the statistic defines. The answers are in the response."""
 
     destination: Destination | None = None
-    """Of a round, whose answers go to the aggregator. ``{client}`` in a URL stands for the index of each client."""
+    """The place at the aggregator for a round's answers. ``{client}`` in a URL stands for each client's index."""
     config: TrainingConfig | None = None
     """From round 1."""
     seeds: dict[ClientIndex, Seed] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """From round 1, by client: the seed that replaces that of the config."""
     seed: Seed = 0
-    """Of the initial model."""
+    """The seed of the initial model."""
     preparation: Preparation | None = None
     """The result of the survey of tables, to store with the initial model."""
     sum_rule: SumRule | None = None
@@ -165,7 +165,7 @@ class ClientAnswer(Answer):
     """One client's answer to a statistic, or why there is none."""
 
     value: Any = None
-    """In the form that the statistic defines."""
+    """The answer, in the form that the statistic defines."""
     reason: Line | None = None
     message: ShortText | None = None
 
@@ -177,9 +177,9 @@ class StepView(TaskView):
     term: int = 0
     attempt: int = 0
     answers: dict[ClientIndex, ClientAnswer] = Field(default={})
-    """Of a statistic: the clients that are done so far; under masks, only those that have failed."""
+    """The answers to a statistic from the clients that are done so far; under masks, only from those that failed."""
     party: PartyView | None = None
-    """Of a masked statistic, once the party has its input."""
+    """The party's progress in a masked statistic, once it has its input."""
 
     @field_validator("answers")
     @classmethod

@@ -17,7 +17,7 @@ class OwnModel(Answer):
 
     job_uid: str
     client: str
-    """Its name."""
+    """The client's name."""
     index: ClientIndex
     is_alone: bool = False
     checkpoint: Sha256Digest

@@ -38,17 +38,17 @@ FAR_SPREAD: Final = 3.0
 OTHER_UNIT: Final = 1.8
 """If mean and spread both differ by this factor, the unit may differ: a kilogram has 2.2 pounds."""
 OTHER_TIME_UNIT: Final = 5.0
-"""The same for follow-up, whose length differs between sites by design: a week has 7 days."""
+"""The factor that suggests another unit of follow-up, whose length differs by design: a week has 7 days."""
 BEYOND_CHANCE: Final = 4.0
-"""In standard errors: about one in 15,000 comparisons, of which a survey makes hundreds."""
+"""The standard errors that chance exceeds in about one of 15,000 comparisons. A survey makes hundreds."""
 ENOUGH_ROWS: Final = 20
-"""With fewer, a site's figures are in no message, and its values say little about those that it could have."""
+"""The fewest rows with which messages quote a site's figures. Fewer say little about the values it could have."""
 FREQUENT: Final = 0.02
 """The share of all rows that a value needs before its absence counts, among more than four values."""
 MANY_GAPS: Final = 0.05
 """The share of missing values from which filling them deserves a warning."""
 FEW_LEVELS: Final = 8
-"""With more levels, it is normal that a site lacks some."""
+"""The most levels that every site is expected to have. With more, it is normal that a site lacks some."""
 CODINGS: Final = (*((low, low + steps) for steps in range(1, 6) for low in (0, 1)), (-1, 1))
 """The first and last code of the usual ways to number categories: (0, 1), (1, 2), (0, 2), ... (1, 6), and (-1, 1)."""
 
@@ -60,7 +60,7 @@ class PooledColumn(NamedTuple):
     mean: Annotated[float, Field(ge=-LARGEST, le=LARGEST)]
     deviation: Annotated[float, Field(ge=0, le=LARGEST)]
     rows: Annotated[dict[Key, Count], Field(max_length=MAX_LEVELS)]
-    """By value of a category."""
+    """The number of rows with each value of a category."""
     has_many_gaps: bool = False
 
 

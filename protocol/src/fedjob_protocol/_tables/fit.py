@@ -54,8 +54,8 @@ class Fit(Answer):
     estimates: tuple[Estimate, ...] = ()
     """Once it has converged."""
     degrees_of_freedom: int | None = None
-    """Of Student's t for a family with a dispersion; other estimates are taken as normal."""
+    """The degrees of freedom of Student's t, for a family with a dispersion; other estimates are taken as normal."""
     inestimable: tuple[Inestimable, ...] | None = Field(default=None, exclude_if=is_absent)
-    """With a penalty, `estimates` also has the values that it has given them."""
+    """The coefficients that the rows do not determine. If a penalty gives them values, these are in `estimates`."""
     doubt: ShortText | None = Field(default=None, exclude_if=is_absent)
     """A reason not to trust the estimates or their errors."""

@@ -57,11 +57,11 @@ class Preparation(Answer):
 
     design: Design
     features: Annotated[tuple[Feature, ...], Field(max_length=MAX_COLUMNS)]
-    """By key."""
+    """The input columns, in the order of their keys."""
     classes: tuple[Key, ...] = ()
     class_weights: tuple[float, ...] | None = None
     mean: float = 0.0
-    """With `scale`: standardises the outcome of a family with the identity link."""
+    """The mean that, with `scale`, standardises the outcome of a family with the identity link."""
     scale: float = Field(default=1.0, gt=0)
     width: int | None = None
     """Columns of the sites' files, if they have no names."""

@@ -77,7 +77,7 @@ class Sign(StrEnum):
     PER_UNIT = "PerUnit"
     """It has a few small whole numbers, and a regression gives it one slope."""
     FILLED = "Filled"
-    """Its gaps are filled for a regression."""
+    """The column's missing values are filled for a regression."""
     TIME = "Time"
     """The model uses it as the time of follow-up, or in an offset."""
     UNUSED = "Unused"
@@ -190,7 +190,7 @@ class SiteSummary(Answer):
     label_guess: Literal["Site", "Survey"] | None = Field(default=None, exclude_if=is_absent)
     """The source of the choice between classes and values, if neither the model nor the job says."""
     provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
-    """In a site's answer. The pooled survey has it apart from the figures."""
+    """The data and code behind a site's answer. The pooled survey keeps them apart from the figures."""
 
 
 class Question(Message):

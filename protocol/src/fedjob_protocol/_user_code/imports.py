@@ -18,7 +18,7 @@ class ImportCertainty(IntEnum):
     OPTIONAL = 1
     """The importer handles its absence."""
     LIKELY = 2
-    """In a function, or under a condition."""
+    """The import is in a function, or under a condition."""
     CERTAIN = 3
 
 

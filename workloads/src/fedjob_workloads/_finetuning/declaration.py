@@ -34,7 +34,7 @@ class PretrainedParameters(Message):
     revision: Annotated[str, Field(pattern=r"^[0-9a-f]{40}$")] | None = None
     """Commit of the base on the hub. Default: the newest."""
     digest: Sha256Digest | None = None
-    """Of the base's weights, configuration and processor. Each client verifies it."""
+    """The digest of the base's weights, configuration and processor. Each client verifies it."""
     lora: LoraParameters | None = None
     """Train adapters and the head, and leave the base frozen. Default: train all weights."""
 

@@ -38,7 +38,7 @@ ROUNDS: Final = 100
 EARLY_STOPPING: Final = {"objective": {"metric": "loss", "mode": "Min"}, "stop": {"patienceRounds": 20}}
 MAX_NAMED_CLASSES: Final = 10
 LEAST_HELD_OUT: Final = 30
-"""With fewer held-out rows, chance would decide where boosting stops."""
+"""The fewest held-out rows for early stopping. With fewer, chance would decide where boosting stops."""
 
 
 class TreeDrafting(WorkloadDraft):

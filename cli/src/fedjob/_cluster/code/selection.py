@@ -61,7 +61,7 @@ class Selection:
     ) -> None:
         self.files: dict[str, bytes] = {}
         self.sizes: dict[str, int] = {}
-        """Of `files`, and of those that were not read because the total is above the limit."""
+        """The sizes of `files`, and of the files that were not read because the total is above the limit."""
         self.left_out: dict[str, Why] = {}
         self.libraries: dict[str, ImportCertainty] = {}
         """Imported names that are not the user's."""

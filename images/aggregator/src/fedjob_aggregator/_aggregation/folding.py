@@ -39,7 +39,7 @@ from fedjob_protocol.aggregator_api import Judgement, Verdict
 PARALLEL_ELEMENTS: Final = 1 << 18
 """From this size on, a piece of an update is folded by several threads."""
 MAX_FOLDERS: Final = 4
-"""More threads do not help: these use the whole bandwidth of the memory."""
+"""The most threads that fold at once. More do not help, since these use the whole bandwidth of the memory."""
 
 
 class WeightedSums:
@@ -82,10 +82,10 @@ class WeightedSums:
             self._kernels.current,
             scale_bits=self._scale_bits,
             weight=weight,
-            limit=upload.limit,
+            limit=upload.limit,  # larger values could overflow 64 bits, and are added as Python integers
         )
         clip_norm = self._noise.clip_norm if self._noise else self._clip_norm
-        # The factor is below 1 if the update's norm exceeds clip_norm.
+        # An update longer than clip_norm gives a factor below 1 and its original norm. Any other gives 1 and None.
         factor, norm = clipping((values for _, values in pieces(upload, self._begins)), clip_norm)
         self._note_clipped(client, norm)
         for begin, values in pieces(upload, self._begins):
@@ -138,6 +138,11 @@ class WeightedSums:
             begin += sums.size
 
     def _note_clipped(self, client: int, norm: float | None) -> None:
+        """Record that the strategy's ``clipNorm`` has scaled an update down. ``norm`` is ``None`` unless clipped.
+
+        Clipping for differential privacy is left out on purpose: the norm has no noise, so it would tell of the
+        client's data. The round log of a private job drops these judgements even if the strategy clips too.
+        """
         limit = self._clip_norm
         if norm is not None and limit is not None:
             evidence = {"norm": norm, "limit": limit}

@@ -1,7 +1,8 @@
 """The routes on which a federation's coordinator manages its hub.
 
 The ``fedjob`` command invites and removes sites here, and the operator announces jobs. Sites use another port. Each
-route parses its request, and leaves the decision to `AdminService`. `described` only adds to the OpenAPI document.
+route parses its request, and leaves the decision to `AdminService`. `described` documents a route in OpenAPI, and
+`described_without_json` one whose answer is a file or, with ``None``, empty.
 
 An announcement is a *lease*: the job pauses unless it is repeated. A *tag* is a hash of an answer, by which a caller
 waits for a change. A site's *offer* describes its data, and the *authority* issues the hub's TLS certificates.
@@ -15,7 +16,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from fedjob_aggregator._federation.admin_service import AdminService
-from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_as
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_without_json
 from fedjob_aggregator._federation.files import receive
 from fedjob_aggregator._federation.settings import NAME_RULE
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
@@ -28,7 +29,7 @@ from fedjob_protocol._federation.site_api import Invitation
 from fedjob_protocol._http.application import answer, described, parameter, read_message, wait_seconds, while_connected
 from fedjob_protocol.wire import Identifier
 
-TAG: Final = "coordinator's port"
+OPENAPI_SECTION: Final = "coordinator's port"
 _LABEL: Final = TypeAdapter[str](Label)
 _UID: Final = TypeAdapter[str](Identifier)
 _FILE: Final = TypeAdapter(JobFile)
@@ -38,7 +39,7 @@ T = TypeVar("T")
 
 def federation_routes(service: AdminService) -> APIRouter:
     """Return the routes that manage sites and keys."""
-    router = APIRouter(tags=[TAG])
+    router = APIRouter(tags=[OPENAPI_SECTION])
     site = parameter("site", "path", "Name of the site.", kind="string")
 
     @router.get(routes.FEDERATION_PATH, **described(FederationView))
@@ -80,7 +81,7 @@ def federation_routes(service: AdminService) -> APIRouter:
 
 def job_routes(service: AdminService) -> APIRouter:
     """Return the routes by which an operator announces its jobs."""
-    router = APIRouter(tags=[TAG])
+    router = APIRouter(tags=[OPENAPI_SECTION])
     wait = parameter("wait", "query", "Seconds to wait for another tag than `seen`, at most 60.")
     seen = parameter("seen", "query", "Tag of the last answer.", kind="string")
 
@@ -93,7 +94,7 @@ def job_routes(service: AdminService) -> APIRouter:
         next_view = service.announce(uid, announcement, tag, wait_seconds(request))
         return answer(await while_connected(request, next_view))
 
-    @router.delete(routes.JOB_PATH, **described_as(None, parameters=[JOB]))
+    @router.delete(routes.JOB_PATH, **described_without_json(None, parameters=[JOB]))
     async def delete_job(request: Request) -> Response:
         """Forget a job. Its sites can still fetch its results, or learn that it has failed."""
         service.delete(request.path_params["job"])

@@ -13,7 +13,7 @@ FILE: Final = parameter("file", "path", f"One of {', '.join(JobFile)}.", kind="s
 BYTES: Final = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
 
 
-def described_as(content: Mapping[str, Any] | None, **arguments: Any) -> dict[str, Any]:
+def described_without_json(content: Mapping[str, Any] | None, **arguments: Any) -> dict[str, Any]:
     """Return the options of a route that answers without JSON. ``content`` has its media types, or is ``None``."""
     status = 200 if content else 204
     route = described(gives=None, status=status, **arguments)

@@ -53,7 +53,7 @@ class HubJob:
 
     uid: str
     turn: int
-    """Its place in the order of first announcements."""
+    """The job's place in the order of first announcements."""
     announced_at: datetime
     changed_at: datetime
     """Start of its state."""
@@ -98,7 +98,7 @@ class HubJob:
 
     @property
     def name(self) -> str:
-        """Its name, for people."""
+        """The job's name, for people."""
         return self.analysis.config.job_name
 
     @property

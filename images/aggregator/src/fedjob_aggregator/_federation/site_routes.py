@@ -2,7 +2,7 @@
 
 A site's *agent* joins, logs in, publishes its offer of data, polls for jobs, and fetches their files. This port is
 public, so the routes that precede a login are kept apart. The traffic of running jobs is forwarded, and has no routes
-here. `described` and `described_as` only add to the OpenAPI document.
+here. `described` and `described_without_json` only add to the OpenAPI document.
 
 A *notice* lists a site's jobs, and a job's *analysis* describes what it would do at the sites. The *catalogue* has the
 offers of all sites.
@@ -15,7 +15,7 @@ from pydantic import BaseModel
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
-from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_as
+from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, described_without_json
 from fedjob_aggregator._federation.logins import Logins
 from fedjob_aggregator._federation.rates import RateLimit
 from fedjob_aggregator._federation.site_service import SiteService
@@ -31,14 +31,14 @@ from fedjob_protocol._messages.registration import POLL_SECONDS
 
 MAX_LOGIN_BYTES: Final = 4 << 10
 MAX_AGENT_BYTES: Final = 1 << 20
-TAG: Final = "public port"
+OPENAPI_SECTION: Final = "public port"
 
 M = TypeVar("M", bound=BaseModel)
 
 
 def login_routes(service: SiteService) -> APIRouter:
     """Return the routes whose bodies are read before the caller is known."""
-    router = APIRouter(tags=[TAG])
+    router = APIRouter(tags=[OPENAPI_SECTION])
     state = service.state
     logins = Logins(state.timing.clock)
     rate = RateLimit(state.timing.clock)
@@ -53,7 +53,7 @@ def login_routes(service: SiteService) -> APIRouter:
         nonce = (await read(request, ChallengeRequest)).nonce
         return answer(logins.challenge(state.keyring, nonce))
 
-    @router.post(routes.JOIN_PATH, **described_as(None, takes=Join))
+    @router.post(routes.JOIN_PATH, **described_without_json(None, takes=Join))
     async def join(request: Request) -> Response:
         """Register a site's key with its invitation."""
         service.join(await read(request, Join))
@@ -64,7 +64,7 @@ def login_routes(service: SiteService) -> APIRouter:
         """Return the credential for the header `Fedjob-Site`, which all further routes of this port need."""
         return answer(logins.login(await read(request, Login), state.keyring.identity, state.members))
 
-    @router.put(routes.KEY_PATH, **described_as(None, takes=Succession))
+    @router.put(routes.KEY_PATH, **described_without_json(None, takes=Succession))
     async def change_key(request: Request) -> Response:
         """Replace the site's key between its jobs. That ends its credential."""
         service.change_key(_credential(request), await read(request, Succession))
@@ -82,7 +82,7 @@ def login_routes(service: SiteService) -> APIRouter:
 
 def agent_routes(service: SiteService) -> APIRouter:
     """Return the routes of agents that have logged in."""
-    router = APIRouter(tags=[TAG])
+    router = APIRouter(tags=[OPENAPI_SECTION])
     state = service.state
     rate = RateLimit(service.state.timing.clock)
     wait = parameter("wait", "query", f"Seconds to wait for a new notice, at most {POLL_SECONDS:g}.")
@@ -100,7 +100,7 @@ def agent_routes(service: SiteService) -> APIRouter:
         seconds = wait_seconds(request, POLL_SECONDS)
         return answer(await while_connected(request, service.poll(_credential(request), agent_poll, seconds)))
 
-    @router.delete(routes.POLL_PATH, **described_as(None))
+    @router.delete(routes.POLL_PATH, **described_without_json(None))
     async def leave(request: Request) -> Response:
         """Leave the federation."""
         service.leave(_credential(request))
@@ -112,7 +112,7 @@ def agent_routes(service: SiteService) -> APIRouter:
         authenticate_and_count(request)
         return answer(state.members.keys)
 
-    @router.put(routes.OFFER_PATH, **described_as(None, takes=SiteOffer))
+    @router.put(routes.OFFER_PATH, **described_without_json(None, takes=SiteOffer))
     async def publish_offer(request: Request) -> Response:
         """Replace the site's part of the catalogue."""
         authenticate_and_count(request)
@@ -129,7 +129,7 @@ def agent_routes(service: SiteService) -> APIRouter:
         analysis = state.job(request.path_params["job"], site).analysis
         return Response(analysis.model_dump_json(by_alias=True, exclude_defaults=True), media_type="application/json")
 
-    @router.get(routes.SITE_FILE_PATH, **described_as(BYTES, parameters=[JOB, FILE]))
+    @router.get(routes.SITE_FILE_PATH, **described_without_json(BYTES, parameters=[JOB, FILE]))
     async def get_file(request: Request) -> Response:
         """Return a file that the site's notice lists, or the part in the header `Range`."""
         path, info = service.file(_credential(request), request.path_params["job"], request.path_params["file"])

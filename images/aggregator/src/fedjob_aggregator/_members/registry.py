@@ -68,7 +68,7 @@ class Registration:
     """``None``: the client was registered by hand; it is only listed."""
     index: int | None
     url: str | None = None
-    """Its address, for people."""
+    """The client's address, for people."""
     peer: str = ""
     """Host that registered it."""
     heard: float

@@ -13,7 +13,7 @@ from fedjob_protocol._privacy.secure_api import Ready
 from fedjob_protocol.aggregator_api import Contribution, Participant, TrainingReport
 
 NO_DIGEST: Final = "xxh3-128:" + "0" * 32
-"""In a record, in place of a digest with which guesses about an update could be tested."""
+"""The placeholder in a record for a digest with which guesses about an update could be tested."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

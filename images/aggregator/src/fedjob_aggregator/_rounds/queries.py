@@ -19,7 +19,7 @@ class Respondent:
     session: str
     """The identifier of its process, which changes when it restarts."""
     ready: Ready | None = None
-    """Its signed statement with its key for masks, if the round is a secure sum."""
+    """The party's signed statement with its key for masks, if the round is a secure sum."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

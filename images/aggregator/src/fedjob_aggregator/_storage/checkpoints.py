@@ -67,7 +67,7 @@ class NewState(NamedTuple):
 
     tensors: TensorSchema
     data: Iterable[bytes | memoryview]
-    """In the order of `TensorSchema.placements`; written as it comes."""
+    """The tensors' bytes, in the order of `TensorSchema.placements`. They are written as they come."""
 
 
 class CheckpointStore:

@@ -61,7 +61,7 @@ from fedjob_protocol.wire import Xxh3Digest
 SMALL_BODY_BYTES: Final = 256 << 10
 """Bodies up to this are received whole and verified on the event loop: faster than the switch to a thread."""
 INLINE_ANSWER_BYTES: Final = 4 << 20
-"""The same for answers to queries, which are only hashed and added."""
+"""The largest answer to a query that is handled on the event loop. Answers are only hashed and added."""
 PIECE_BYTES: Final = 512 << 10
 """Size of the pieces that are hashed and then scanned: small enough to stay in the CPU's cache."""
 BLOCKS_PER_TURN: Final = 8

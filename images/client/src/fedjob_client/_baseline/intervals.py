@@ -30,7 +30,7 @@ class Intervals(NamedTuple):
     first: Interval | None = None
     second: Interval | None = None
     difference: Interval | None = None
-    """Of the first less the second."""
+    """The interval of the first model's metric less the second's."""
 
 
 def of_shares(first: Array, second: Array) -> Intervals:

@@ -29,7 +29,7 @@ class Order:
     """Two trainings in one process."""
 
     outcomes: dict[int, Outcome]
-    """By client, in the order of the trainings."""
+    """The outcome of each client, in the order of the trainings."""
     changed: Sequence[str] = ()
     """Globals and class attributes that have changed since the import, if they were watched."""
 

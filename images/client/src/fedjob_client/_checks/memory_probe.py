@@ -29,11 +29,11 @@ STEPS: Final = 2
 MODELS_IN_TRANSFER: Final = 2
 """A client also holds the download and its encoded update."""
 MODELS_IN_TRAINING: Final = 6
-"""For a loop that is not run: the weights, the gradient, two moments, the result and its difference."""
+"""Copies of the model assumed for a loop that is not run: weights, gradient, two moments, result and difference."""
 MODELS_ALONE: Final = 2
-"""With ``localBaseline``: the client's own model before and after a round."""
+"""Further copies of the model with ``localBaseline``: the client's own model before and after a round."""
 MARGIN: Final = 1.1
-"""For batches that are larger than the first ones, and for the allocator's gaps."""
+"""The factor that allows for batches that are larger than the first ones, and for the allocator's gaps."""
 
 
 def measure(question: NeedQuestion) -> Need:

@@ -36,7 +36,7 @@ class Pair:
     """The model from which both start."""
     preparation: Preparation | None
     folder: Path
-    """For the clients' states; the caller removes it."""
+    """The folder for the clients' states; the caller removes it."""
 
     @property
     def clients(self) -> tuple[int, ...]:

@@ -43,7 +43,7 @@ PARTIAL_BYTES: Final = 32 * 2**20
 WIDE_TILES: Final = 2048
 MIN_WIDE_TILES: Final = 16
 MAX_CLASSES: Final = 128
-"""With more, the scores of an example do not fit into the shared memory of a block."""
+"""The most classes whose scores for an example fit into the shared memory of a block."""
 FEW_CLASSES: Final = 32
 SIMULATED_THREADS: Final = 4
 """Threads of a block in the simulator, which uses a Python thread for each."""

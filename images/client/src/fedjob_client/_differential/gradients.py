@@ -26,7 +26,7 @@ class Reduction(Enum):
     MIXED = auto()
     """``loss`` has sums, and perhaps means and penalties too."""
     SUM = auto()
-    """In proportion, by sums in ``forward``."""
+    """The loss grows in proportion to the batch, through sums in ``forward``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +66,7 @@ class Gradients(NamedTuple):
     """One row for each example."""
 
     values: Any
-    """In float64, in the order of the `trainable` parameters."""
+    """The gradients in float64, in the order of the `trainable` parameters."""
     weights: Any
     """The example's weight in each weighted mean of the loss."""
 

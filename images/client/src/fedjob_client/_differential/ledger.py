@@ -28,7 +28,7 @@ from fedjob_protocol._storage.durable import DEFAULT_MODE, sync_folder, write_du
 from fedjob_protocol.wire import Message
 
 FOLDER: Final = "_ledgers"
-"""In the state directory. No job's id begins like this, so the cleanup of old jobs cannot reach it."""
+"""The ledgers' folder in the state directory. No job's id begins like this, so the cleanup of jobs spares it."""
 LOCK_SECONDS: Final = 30.0
 CHECKSUM_LENGTH: Final = 16
 

@@ -23,7 +23,7 @@ from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.wire import printable
 
 _NOT_FROM_ENV: Final = Parameter(allow_config=False)
-"""For options that have to be typed. A forgotten environment variable must not stand for consent."""
+"""The marker of options that have to be typed. A forgotten environment variable must not stand for consent."""
 
 
 def add_commands(app: App) -> None:

@@ -39,7 +39,7 @@ from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINA
 from fedjob_protocol.wire import printable
 
 MANDATE_FILE: Final = "mandate.json"
-"""In a job's folder from the first start of its member until the job ends."""
+"""The mandate's file, which is in a job's folder from the first start of its member until the job ends."""
 LOG_FILE: Final = "member.log"
 MAX_LOG_BYTES: Final = 4 << 20
 """Size at which a log becomes ``member.log.1``."""
@@ -72,7 +72,7 @@ class Launch:
     authorities: str | None
     """The certificates by which it verifies the hub, as PEM."""
     member_pass: str = field(repr=False)
-    """Its credential at the hub."""
+    """The member's credential at the hub."""
     mandate: Mandate
     """The job as the site has approved it, and its folder."""
     policy: SitePolicy

@@ -89,7 +89,7 @@ class Loaded:
 
     @property
     def examples(self) -> ExampleTrainer | None:
-        """The same object as `table` for the data sets ``images`` and ``texts``, and otherwise ``None``."""
+        """The trainer of the data sets ``images`` and ``texts``, which `table` returns too; otherwise ``None``."""
         return examples_of(self.trainer)
 
     @property

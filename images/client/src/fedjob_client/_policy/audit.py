@@ -80,7 +80,7 @@ class Entry(BaseModel):
     base: str | None = None
     """The pretrained model that the job names, with its revision."""
     analysis: dict[str, Any] | None = None
-    """Of ``join``: the job's settings, and what they mean for the site's file."""
+    """The job's settings, and what they mean for the site's file. Only the entry of a ``join`` has them."""
     told: dict[str, Any] | None = None
     """The content of the message, without updates, tables of sums and seeds."""
     message_bytes: int | None = None

@@ -160,7 +160,7 @@ class Required(Message):
 
     secure_aggregation: SecureRule | None = None
     record_privacy: Mapping[str, RecordRule] = Field(default={})
-    """By the name of a data set."""
+    """The rules for the differential privacy of records, by the name of a data set."""
     federation_rule: _FederationRule | None = None
     """Set in place of `secure_aggregation` if that names a federation. Such a policy alone accepts no job."""
 

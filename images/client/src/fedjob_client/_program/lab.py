@@ -87,7 +87,7 @@ class SimpleTrainAnswer(BaseModel):
     learning_rate: float
     num_samples: int
     num_examples: int
-    """The same as ``num_samples``, under the name that the aggregator uses."""
+    """The value of ``num_samples``, under the name that the aggregator uses."""
     noise: float | None = None
     seed: int
     client_index: int

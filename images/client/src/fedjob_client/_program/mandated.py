@@ -1,7 +1,10 @@
 """Narrow a client's settings to its *mandate*, the record of the one job that its site has approved.
 
-A federation's agent names the mandate's file in the environment of the client that it starts. This runs at the
-client's start, before the number of threads is set, so it must not import NumPy.
+The *agent*, a site's permanent process in a federation, starts a client for each approved job, and names the mandate's
+file in that client's environment. ``settings.site`` is the site's *policy*: all that any job may use. The mandate
+limits it to the approved columns, and adds the job's code and the sites' public keys for secure sums.
+
+This runs at the client's start, before the number of threads is set, so it must not import NumPy.
 """
 
 from collections.abc import Mapping
@@ -27,10 +30,10 @@ def with_mandate(settings: Settings, environment: Mapping[str, str]) -> Settings
     if (file := environment.get(MANDATE_VARIABLE)) is None:
         return settings
     problem = f"{MANDATE_VARIABLE} needs --server-url, --site and --state-dir, and no FEDJOB_CONFIG"
-    has_policy_file = settings.site.is_complete
+    has_policy_file = settings.site.is_complete  # only a policy from --site refuses all that it does not list
     if not settings.server_urls or not has_policy_file or not settings.state_dir:
         raise SettingsError(problem)
-    if settings.config:
+    if settings.config:  # FEDJOB_CONFIG would describe a job besides the approved one
         raise SettingsError(problem)
     try:
         mandate = Mandate.model_validate_json(Path(file).read_bytes())
@@ -44,10 +47,10 @@ def with_mandate(settings: Settings, environment: Mapping[str, str]) -> Settings
 
 
 def _with_absolute_paths(entry: SiteData) -> SiteData:
-    """Make the path of a data set's test file absolute."""
+    """Make the path of a data set's test file absolute. The main ``path`` was resolved when the policy was read."""
     paths = {}
-    for key in TEST_PATHS:
+    for key in TEST_PATHS:  # the two spellings of testPath, which pydantic keeps among the undeclared fields
         path = (entry.model_extra or {}).get(key)
-        if isinstance(path, str) and not url_parts(path):
+        if isinstance(path, str) and not url_parts(path):  # a URL stays as it is
             paths[key] = str(Path(path).absolute())
     return entry.model_copy(update=paths)

@@ -28,7 +28,10 @@ MAX_PATIENT_ROWS: Final = 1 << 15
 def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -> int | None:
     """Return `SiteSummary.patient_rows`: the most rows per patient in any cell that has few patients, rounded up.
 
-    Without repeated patients, it is 0 for a table whose column ``group`` proves that, and otherwise ``None``.
+    If no patient is seen twice, the report keeps its threshold, and the result tells how much is known:
+
+    - 0: the parameter ``group`` names the table's column of the patient, so each patient is known to have one row.
+    - ``None``: nothing is claimed, since no such column is named, or the data are images or texts.
     """
     if not has_repeats(train.patients) and not has_repeats(test.patients):
         is_images_or_texts = bool(site.design.data_set)

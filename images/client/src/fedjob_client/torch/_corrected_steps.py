@@ -24,9 +24,9 @@ class CorrectedSteps:
         self.parameters = set(shared.values())
         self._unconverted = {parameter: correction[name] for name, parameter in shared.items() if name in correction}
         self._corrections: dict[Any, Any] = {}
-        """By parameter. An array is converted at its first step, when the parameter's device is known."""
+        """The correction of each parameter, converted at its first step, when the parameter's device is known."""
         self._sizes: defaultdict[Any, dict[int, StepSize]] = defaultdict(dict)
-        """By parameter and optimizer."""
+        """The step sizes, by parameter and optimizer."""
 
     def before_step(self, optimizer: Any, group: Mapping[str, Any], parameter: Any, factor: Any) -> None:
         """Add its correction to a parameter's gradient, and count the step.

@@ -38,9 +38,9 @@ class Entry:
     """One tensor of a module."""
 
     key: str
-    """Its name in the module."""
+    """The tensor's name in the module."""
     name: str
-    """Its name in the job's model."""
+    """The tensor's name in the job's model."""
     fate: Fate
     is_buffer: bool
     is_saved: bool

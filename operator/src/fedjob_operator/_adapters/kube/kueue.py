@@ -28,7 +28,7 @@ LOWEST_LIMIT: Final = 8
 """A job with at most so many shapes needs no check."""
 SHAPE_ANNOTATION: Final = "kueue.x-k8s.io/role-hash"
 FAST_ANNOTATION: Final = "kueue.x-k8s.io/pod-group-fast-admission"
-"""With ``true``, Kueue takes the first pod for the shape of all."""
+"""The annotation that, if ``true``, makes Kueue take the first pod for the shape of all."""
 
 
 async def shape_problem(api: KubeClient, job: FederatedJob, settings: JobSettings) -> str | None:

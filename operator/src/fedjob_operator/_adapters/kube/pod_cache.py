@@ -6,6 +6,10 @@ that it lacks, unless there was news of them since it was requested.
 
 A pod's document may lack two things, so the operator looks them up and adds them here: the cause of a hold-up,
 in which a pod waits for its volumes, and the verdict, which is why Kubernetes has stopped a pod.
+
+``awaits_verdict`` asks the decision not to count a stop as a failure yet. It covers two waits in turn. In the view of
+the document, it means that the kubelet may still report a reason. If none comes, the cache sets it in the view that it
+hands out, until the pod's Events have been read.
 """
 
 import asyncio
@@ -66,7 +70,7 @@ class PodCache:
 
     def __post_init__(self) -> None:
         self._entries: dict[str, _Entry] = {}
-        """By unique id."""
+        """The pods, by unique id."""
         self._gone: dict[str, None] = {}
         """Unique ids of deleted pods, oldest first."""
         self._ticks = 0

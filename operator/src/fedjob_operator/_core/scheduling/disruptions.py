@@ -4,9 +4,20 @@ A disruption is the loss of a pod through its node or the cluster. It counts nei
 against a round. The pod is evidence that may vanish at any time, so it is replaced only once the status has its end.
 
 The decision ends each pass with `with_tallies`. A slot is a role and an index, such as client 3, and its tally counts
-the failures and disruptions of its successive pods. The ordinal numbers these pods, and ``tally.ordinal`` is the first
-that is not counted yet. A pod is excused if it has exited through a disruption. A slot is blocked while a pod that no
-longer counts still uses its volume.
+the failures and disruptions of its successive pods. An ordinal numbers these pods, and a slot has four: ``pod.ordinal``
+of its newest pod, ``tally.ordinal`` of the first that the tally does not cover, ``first_ordinal`` of the first since a
+fresh start, and ``successor.ordinal`` of the next to create. An earlier pod that is not covered is taken as failed::
+
+    event                                   pod  tally  first  successor  failures
+    pod 0 crashes                           0    0      0      1          1
+    pod 1 exits, since its node shuts down  1    2      0      2          1
+    pod 2 runs                              2    2      0      3          1
+    the client is replaced on request       -    3      3      3          0
+
+A pod is *excused* if it has exited through a disruption, like pod 1. It is *kept* if nothing runs in it, but a
+finalizer holds up its deletion. It *lingers* if it counts as exited, but one of its containers still runs. A slot is
+*unused* if nodes have refused all its pods, so that its program has never run. It is *blocked* while a pod that no
+longer counts still uses its volume, and *lost* if it gets no further pod.
 """
 
 from collections.abc import Collection

@@ -321,7 +321,7 @@ class Observed:
     replicas: Mapping[str, ReplicaSeen] = field(default_factory=dict)
     """Answers of the aggregators by incarnation."""
     infos: Mapping[str, ClientInfo] = field(default_factory=dict)
-    """By incarnation of a client or evaluator; members have none before they accept the job."""
+    """The self-description of each client or evaluator, by incarnation. Members have none until they accept the job."""
     rechecked: frozenset[str] = frozenset()
     """Incarnations of clients that have told their device a second time."""
     accepted: Mapping[int, str] = field(default_factory=dict)
@@ -343,7 +343,7 @@ class Observed:
     """Last time at which another job requested this job's model."""
     model_servers: ModelServersSeen | None = None
     members: Mapping[int, Member] | None = None
-    """By index; ``None`` until the aggregator has listed them."""
+    """The members by index; ``None`` until the aggregator has listed them."""
     dismissed: frozenset[str] = frozenset()
     """Incarnations of clients that were notified that the job is over, or continues without them."""
     replaced: Mapping[int, int] = field(default_factory=dict)

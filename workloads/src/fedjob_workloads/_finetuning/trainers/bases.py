@@ -54,7 +54,7 @@ class PinnedBase:
     """A base whose files are on this machine."""
 
     base: str
-    """Its name on the hub, or its absolute folder."""
+    """The base's name on the hub, or its absolute folder."""
     revision: str | None
     """The commit; ``None`` for a folder."""
     digest: str

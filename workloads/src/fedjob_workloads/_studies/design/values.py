@@ -63,7 +63,17 @@ class Values:
         """Return each row's position among some values; NaN if it is missing, or has any other value.
 
         A site with both Y and N reads them as 1 and 0, while a site with only Y keeps the letter. So a letter may have
-        to match a number, in either direction. ``key_among("y", keys)`` gives ``"1"`` if the keys have only that.
+        to match a number, in either direction. ``key_among("y", keys)`` gives ``"1"`` if the keys have only that::
+
+            the file has            names       matches
+            yes/no, Y/N or T/F      any pair    both: the column was read as 1/0, and `is_worded`
+            1/0                     yes, no     both: these words have the keys 1 and 0
+            1/0                     Y, N        both
+            1/0                     T, F        none: these letters may mean something else
+            1/0                     Y, 2        none: beside 2, the 1 is a code
+            only Y, or only F       yes, no     Y is yes, and F is no
+            F/M                     yes, no     none: F is female
+            Y and 1                 yes, no     only the 1: the file tells the two apart
         """
         category = self.as_category(node)
         local_keys = set(category.levels)

@@ -25,7 +25,7 @@ _LETTER_WIDTH: Final = 6.5
 _PADDING: Final = 12
 _SPACING: Final = 14
 _MAX_ARMS: Final = 4
-"""With more arms, the diagram shows none; Table 1 has them."""
+"""The most arms in the diagram. With more, it shows none; Table 1 has them."""
 _MAX_VARIABLES: Final = 8
 """The most variables whose missing values are listed."""
 

@@ -33,7 +33,7 @@ from fedjob_workloads._studies.inputs.totals import mean_quartiles
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
 
 MOST_VALUES: Final = 30
-"""With more common values, some differ between sites by chance, and their hashes coincide."""
+"""The limit on common values to compare. With more, some differ between sites by chance, and hashes coincide."""
 MOST_CODES: Final = 7
 """A column with up to so many different numbers is taken for codes, such as 1 and 2, and not for measurements."""
 ROUNDING_STEPS: Final = 8

@@ -28,7 +28,7 @@ MILD_DEGREE: Final = 4
 MILD_SHARE: Final = 1e-10
 """The share of the squared deviations that the other rows must keep beside the few most extreme ones."""
 STEEP_SHARE: Final = 0.1
-"""The same share for a term above `MILD_DEGREE`."""
+"""The share of the squared deviations that must lie outside the most extreme rows, for a term above `MILD_DEGREE`."""
 LARGEST: Final = 1e100
 """Larger numbers could overflow in the study's sums of products."""
 

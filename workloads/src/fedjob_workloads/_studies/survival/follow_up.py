@@ -5,7 +5,10 @@ curves and warnings. Above all, they tell whether events *recur*: with ``Surv(st
 the rows (0, 5] with an event and (5, 9] after it, and a Kaplan-Meier curve would then be wrong.
 
 The *frame* has a site's analysed rows. ``by`` is the column whose groups get a curve each, and the *grid* is the step
-to which ``timeGrid`` rounds times.
+to which ``timeGrid`` rounds times. An *offset* is a term of the formula whose coefficient is fixed at 1.
+
+`ask` names the sums, each site computes its part in `contribute`, and the aggregator passes the totals to `update`. Its
+result is the task's *memory*, which later rounds read; `DONE` in it ends the task.
 """
 
 from collections.abc import Mapping
@@ -48,8 +51,10 @@ class FollowUp(Task):
         cluster = self.plan.formula.cluster
         by = self.plan.selection.by
         times = exact_times(frame, plan.outcome.values(frame))
+        # Only Surv(start, stop, event) can give a patient several intervals.
         has_start = plan.formula.start is not None
         has_ids = bool(cluster and cluster.columns)  # cluster(id), as opposed to cluster(.site)
+        # A row whose start and stop round to the same time has no length, and drops out with its event.
         loses_events = (times.rounded(plan.parameters.time_grid).has_event != times.has_event).any()
         return {
             "time": times.stop.sum(),
@@ -63,7 +68,7 @@ class FollowUp(Task):
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         means = {name: totals[name] / self.plan.rows for name in _MEANS}
-        flags = {name: np.sign(totals[name]) for name in _FLAGS}
+        flags = {name: np.sign(totals[name]) for name in _FLAGS}  # 1 if any site has raised it
         return {DONE: 1, **means, **flags}
 
 
@@ -72,11 +77,13 @@ def _recurs(times: Times, clusters: Any) -> bool:
 
     One patient's intervals follow each other. If those of a cluster mostly overlap, it is a family or a ward instead.
     """
+    # Sort by cluster and then by start, and compare each row with the next.
     order = np.lexsort((times.start, clusters))
     earlier = order[:-1]
     later = order[1:]
     is_same_cluster = clusters[earlier] == clusters[later]
     follows_event = is_same_cluster & times.has_event[earlier]
+    # A start that precedes the stop only by a rounding error is no overlap.
     overlaps = is_same_cluster & (times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED))
     clusters_are_patients = 2 * overlaps.sum() < is_same_cluster.sum()
     return bool(follows_event.any() and clusters_are_patients)
@@ -87,6 +94,8 @@ def _seems_to_recur(times: Times) -> bool:
     starts = np.sort(times.start)
     event_times = times.stop[times.has_event]
     starts_at_each_event = np.searchsorted(starts, event_times, "right") - np.searchsorted(starts, event_times)
+    # If k of n rows start at the time of an event, a random next row does so with the probability k / n. The sum over
+    # all events is the expected number of coincidences.
     by_chance = starts_at_each_event.sum() / len(starts)
     is_continued = times.has_event[:-1] & (times.stop[:-1] == times.start[1:])
     return bool(is_continued.sum() > 3 * by_chance + 4)  # a few coincidences must not suffice in a small file

@@ -38,7 +38,7 @@ _UNREADABLE: Final = {
     rb"\x00{12}\xc2\xea\x81\x63": "is a catalogue of SAS; name the sas7bdat file beside it",
     rb"\*\*COMPRESSED\*\* ": "was written by PROC CPORT; save it as sas7bdat, or with the engine XPORT",
 }
-"""By a pattern for a file's first bytes: the error."""
+"""The error for each format that cannot be read, by a pattern for a file's first bytes."""
 _GZIP: Final = b"\x1f\x8b"
 _ZIP: Final = b"PK\x03\x04"
 """The first bytes of xlsx and ods."""

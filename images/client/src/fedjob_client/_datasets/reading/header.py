@@ -20,7 +20,7 @@ from fedjob_client.errors import DataError
 SAMPLE_ROWS: Final = 200
 MAX_TITLE_ROWS: Final = 50
 _EDGE: Final = 50
-"""Of a wide table, this many columns at each side are looked at."""
+"""The number of columns that are examined at each side of a wide table."""
 NUMERAL: Final = re.compile(r"[-+\u2212]?([.,]?[0-9][0-9.,]*([eE][-+]?[0-9]+)?|inf)")
 
 

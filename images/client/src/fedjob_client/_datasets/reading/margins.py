@@ -30,7 +30,7 @@ _SAMPLE_ROWS: Final = 60
 _SAMPLE_COLUMNS: Final = 50
 _MAX_CLOSING: Final = 12
 _MIN_ROWS: Final = 5
-"""With fewer rows above it, a number may equal their statistic by chance."""
+"""The fewest rows above a number for it to count as their statistic. With fewer, it may match by chance."""
 _NUMBER: Final = re.compile(r"^-?[0-9]{1,30}([.,][0-9]+)?(e[-+]?[0-9]{1,2})?$")
 _UNIT: Final = re.compile(
     r"[(\[].*[)\]]|(in )?([kdcmμunpf]?(g|l|m|s|mol|eq|i?u|pa|hz|gy|cal|j|v|w)\^?[23]?|%|°[cf]?|mm ?hg|bpm|ppm|lbs?"

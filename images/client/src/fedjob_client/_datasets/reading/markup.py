@@ -26,7 +26,7 @@ class Markup:
     rows: Sequence[int] = range(1 << 32)
     """The position of each row that calamine sees. The default means that none was removed."""
     columns: Sequence[int] = range(1 << 32)
-    """The same for the columns."""
+    """The position of each column that calamine sees. The default means that none was removed."""
     merged: list[tuple[Position, Position]] = field(default_factory=list)
     """The top left and the bottom right of each merged cell."""
     hidden: set[int] = field(default_factory=set)

@@ -3,6 +3,10 @@
 `FileFormat` comes from the user's ``data.parameters``, and overrides guesses such as the delimiter. `Wanted` comes from
 the calling code: it says which columns to read and how, and carries the restrictions of a site's policy. It names
 columns by their *keys*, which ignore letter case and blanks. A *gap* is a missing value.
+
+Three fields of `Wanted` sound alike. ``group`` is the manifest's parameter of that name: the column of the patient,
+whose rows are held out together. ``user`` is the column by which the partition ByUser deals rows to clients. ``groups``
+is a way of reading: any columns of which only equality matters, such as ``ward`` in a formula's ``cluster(ward)``.
 """
 
 from collections.abc import Mapping
@@ -93,7 +97,7 @@ class Wanted:
     """Columns that are read only to tell which rows have equal cells, such as clusters. They may be of any kind, and
     need not be in `only`, but must not be ignored. Not to be confused with `group`."""
     user: str | None = None
-    """One of `groups` that has the ids of users. It is read only as `Table.users`."""
+    """The column with the ids for the partition ByUser. It is among `groups`, and is read only as `Table.users`."""
     nested: frozenset[str] = frozenset()
     """Columns whose lists and objects are read as JSON."""
     released: frozenset[str | int] | None = None

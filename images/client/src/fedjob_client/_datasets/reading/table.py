@@ -44,7 +44,7 @@ class Table:
     """The file's name in messages."""
     rows: int
     columns: Mapping[str, Column]
-    """By key, in the order of the file, without those that are ignored."""
+    """The columns by key, in the order of the file, without those that are ignored."""
     keys: tuple[str, ...]
     """Keys of all columns in the order of the file, also of ignored ones. If the site's policy lists the columns that
     it offers, other names are left out."""
@@ -56,7 +56,7 @@ class Table:
     groups: Mapping[str, Array] = field(default_factory=dict)
     """For `Wanted.groups`: a number for each row, the same for equal cells, and -1 for a gap."""
     identifiers: Mapping[str, Array] = field(default_factory=dict)
-    """The same for columns that seem to identify patients; also for those that are not read."""
+    """Row codes as in `groups`, for each column that seems to identify patients, even if it is not read."""
     users: Array | None = None
     """For `Wanted.user`: a hash of each row's id."""
     verbatim: list[str] | None = None

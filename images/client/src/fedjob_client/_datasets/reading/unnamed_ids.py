@@ -38,7 +38,7 @@ _MANY_VALUES: Final = 10
 _LONG_ID: Final = 6
 """The fewest characters of a long code."""
 _USUAL_ROWS: Final = 20
-"""With more rows for each code on average, only a trait shows that the codes are patients."""
+"""The mean number of rows for each code above which only a trait shows that the codes are patients."""
 _CODE: Final = re.compile(r"(?=.*[0-9])\w[\w/-]{0,63}|[0-9]{3}[0-9 ]{1,20}")
 _TRAIT: Final = re.compile(r"(.* )?(sex|gender|geschlecht)( cd| code)?|height( cm| m| in)?")
 _MEASURE: Final = re.compile(r"(.* )?(age|year|days?|time|weight|income|salary|costs?)( .*)?")

@@ -51,7 +51,7 @@ class ColumnProfile(Message):
     """Why it cannot be read, or how it contradicts the policy."""
     unit: Line | None = None
     common: tuple[int | Line, ...] = ()
-    """Of a category, or of a few codes: the values with at least ``minCell`` patients."""
+    """The values with at least ``minCell`` patients, if the column is a category or has a few codes."""
     has_rare: bool = False
     """True if it also has values with fewer patients."""
     rarely_used: tuple[Line, ...] = ()
@@ -67,9 +67,9 @@ class ColumnProfile(Message):
     has_unchecked_list: bool = False
     """True if it has many categories, and the policy neither names the patient nor declares the column ordinary."""
     personal_content: str | None = None
-    """Its likely personal content, such as postcodes, unless the policy declares it to be ordinary."""
+    """The column's likely personal content, such as postcodes, unless the policy declares it to be ordinary."""
     former_name: str = ""
-    """Its name in the file, if a rule renames it."""
+    """The column's name in the file, if a rule renames it."""
     is_numeric_id: bool = False
     """True if it has long numbers that behave like the ids of patients."""
     personal_values: tuple[Line, ...] = ()
@@ -82,7 +82,7 @@ class FileProfile(Message):
     problem: Line | None = None
     rows: int | None = None
     columns: dict[str, ColumnProfile] = {}  # noqa: RUF012 - pydantic copies it
-    """By key; also those that are not offered."""
+    """The profiles of all columns by key, including those that are not offered."""
     has_header: bool = True
     begins_with_row: bool = False
     """True if not even a title is above the rows."""

@@ -29,7 +29,7 @@ class OfferSnapshot:
     versions: dict[str, str]
     """By data set: a text that changes when its files do."""
     expires_at: float
-    """In monotonic seconds."""
+    """The time at which the snapshot expires, in monotonic seconds."""
 
 
 def data_versions(policy: SitePolicy) -> dict[str, str]:

@@ -43,7 +43,7 @@ _UNCALLED: Final = frozenset({"__init__", "__new__", "__post_init__", "__setstat
 _LIBRARY_FOLDERS: Final = tuple({sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")})
 _ATOMS: Final = frozenset({str, bytes, types.NoneType, types.EllipsisType, range, torch.dtype, torch.device})
 _REFLECTION: Final = frozenset({"getattr", "vars", "__dict__", "attrgetter", "asdict", "globals"})
-"""With these, code reads attributes that it does not name."""
+"""The names through which code can read attributes without naming them."""
 _ENVIRONMENT: Final = frozenset({"environ", "getenv"})
 _OF_THE_CLIENT: Final = frozenset({"num_examples", "make_loader", "load_data", "data_path"})
 """Our own members whose results differ between clients."""

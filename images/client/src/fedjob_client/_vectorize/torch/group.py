@@ -5,7 +5,12 @@ The task runner calls `TorchGroup.lane` for each client, which lists its steps a
 model, or with batches of varying shapes, gains nothing from that, and trains alone within `lane`.
 
 Each tensor of the model is kept as a flat *block*, known by a number, its *slot*. A *correction* is a term that an
-algorithm such as Scaffold adds to every gradient.
+algorithm such as Scaffold adds to every gradient. A step is a `Batch`, which is a forward and a backward pass, or a
+`Flush`, which applies the gradients that several batches have accumulated.
+
+The *library* caches the recordings of one class of trainer across rounds. It is *trusted* until a replay is found to
+differ from the trainer's own code; from then on, all clients are refused. A trainer's *reach* is the state that its
+code can read. `named` turns errors of the GPU's driver into ours, with its argument at the start of the message.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -32,6 +37,7 @@ class LaneLimits:
     """A client that exceeds one of these trains alone. The choice never depends on other clients."""
 
     weights: int
+    """The size of the model, in elements."""
     elements_per_call: int
     """The mean size of an operation. Larger ones spend their time on arithmetic, so sharing a call saves little."""
     elements: int
@@ -55,8 +61,9 @@ class TorchLane:
     steps: int
     pending: Sequence[Batch | Flush] = ()
     correction: Mapping[int, Any] = field(default_factory=dict)
+    """The flat correction of each learned block, by slot."""
     values: Sequence[Any] | None = None
-    """The trained blocks, if the client has trained alone."""
+    """The trained blocks, each of the shape ``(1, elements)``, if the client has trained alone."""
     metrics: Sequence[Metrics] = ()
 
 
@@ -80,9 +87,10 @@ class TorchGroup:
             self._optimizer = Optimizer(trainer, layout, config)
             check_parameters(layout.tensors(trainer.model))
             if not self._library.is_checked:
-                self._library.code.reach(trainer)  # refuses hooks also for a client without examples
+                # Finding the reach refuses hooks. The comparison would not do that for a client without examples.
+                self._library.code.reach(trainer)
                 self._library.is_checked = compare_first_batches(trainer, layout, self._library, config.batch_size)
-        weights = sum(ref.span for ref in layout.refs)
+        weights = sum(ref.span for ref in layout.refs)  # a span is the number of elements in a tensor's memory
         self.width = WIDTH if weights <= self._limits.weights else 1
 
     def lane(self, trainer: Any, config: TrainConfig) -> TorchLane:
@@ -129,6 +137,7 @@ class TorchGroup:
                 pending = [lane.pending for lane in lanes]
                 corrections = [lane.correction for lane in lanes]
                 values = training.together(pending, corrections, self._is_wide, self._config.check_cancelled)
+                # Each block is (clients, elements). Fill in the rows of the clients that have trained alone.
                 for at, lane in enumerate(lanes):
                     for block, trained_alone in zip(values, lane.values or (), strict=False):
                         block[at] = trained_alone[0]

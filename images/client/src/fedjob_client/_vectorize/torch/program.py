@@ -63,7 +63,7 @@ class Call(NamedTuple):
 
     @property
     def refs(self) -> list[Ref]:
-        """Its tensors."""
+        """The tensors among the arguments."""
         return [item for item in leaves((self.args, tuple(self.named.values()))) if isinstance(item, Ref)]
 
     def run(self, tensor_of: Callable[[Ref], Any]) -> Any:
@@ -99,7 +99,7 @@ class Program:
     """By slot, the tensors that the code creates from Python values, as in ``torch.tensor([1, 2])``."""
     draws: Sequence[Draw]
     gradients: Mapping[int, Ref]
-    """By the block of the parameter, and in its layout."""
+    """The gradient of each parameter, by the parameter's block and in its layout."""
     metrics: Mapping[str, Ref | float]
     elements: int
     """The size of all its blocks."""

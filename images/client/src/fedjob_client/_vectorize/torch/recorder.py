@@ -58,7 +58,7 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         self.draws: list[Draw] = []
         self.literals: dict[int, Any] = {}
         self.constants: dict[int, Block] = {}
-        """Those that the step uses, by their position."""
+        """The constants that the step uses, by their position."""
         self.reads_constants = False
         """True if values of constants have reached Python or a shape, so that the calls depend on them."""
         self.problem: SettingsError | None = None

@@ -41,7 +41,7 @@ class _Instruction(NamedTuple):
     function: Callable[..., Any]
     args: list[Any]
     getters: list[tuple[int, _Getter]]
-    """For the arguments with tensors."""
+    """The position of each argument that has tensors, and the function that builds it from the blocks."""
     named: dict[str, Any]
     named_getters: list[tuple[str, _Getter]]
     slot: int | None

@@ -35,14 +35,14 @@ class Batch(NamedTuple):
 
     program: Program
     inputs: list[Any]
-    """In the order of `Program.inputs`."""
+    """The input blocks, in the order of `Program.inputs`."""
     rows: int
     epoch: int
     """From 0."""
 
 
 class Flush(NamedTuple):
-    """With gradient accumulation: a step of the optimizer."""
+    """A step of the optimizer after several batches, with gradient accumulation."""
 
     slots: tuple[int, ...]
     """The parameters with a gradient."""

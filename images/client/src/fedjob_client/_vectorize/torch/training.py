@@ -24,7 +24,7 @@ from fedjob_client._vectorize.torch.tally import Tally
 from fedjob_client._vectorize.torch.wide import WIDTH
 
 BOUND_REPLAYS: Final = 16
-"""For at most so many recordings, the views of the model on which they work are kept between steps."""
+"""The most recordings whose views of the model are kept between steps."""
 
 
 class Training:
