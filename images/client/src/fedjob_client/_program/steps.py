@@ -160,7 +160,7 @@ class Steps:
         if self.config.role is not Role.TRAINER:
             raise Refusal(ErrorCode.FORBIDDEN, f"{self.config.name} does not train: its role is {self.config.role}")
         has_queries = posted.queries is not None  # further questions to the sites within the round
-        expects_queries = posted.round > 0 and self.config.traits.has_queries
+        expects_queries = posted.round > 0 and bool(self.config.traits.has_queries)
         if has_queries != expects_queries:
             problem = "the task and the job's algorithm disagree on whether this round has queries"
             raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use the same version for operator and clients")
