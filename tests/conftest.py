@@ -18,9 +18,16 @@ from tests.support.processor_time import ProcessorTime
 COLD_SUITES = ("install", "portable", "e2e")
 """These test programs as users start them."""
 ANY_MACHINE = "any machine"
+IS_THOROUGH = "CI" in os.environ or COUNTS_VARIABLE in os.environ
+"""CI and `make test-all` give property tests their full number of examples."""
 
 settings.register_profile(
-    ANY_MACHINE, settings(), derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    ANY_MACHINE,
+    settings(),
+    max_examples=100 if IS_THOROUGH else 25,
+    derandomize=True,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile(ANY_MACHINE)
 

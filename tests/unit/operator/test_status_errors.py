@@ -27,7 +27,7 @@ from tests.support.builders import BOOT, CLUSTER, EPOCH, a_job, chain_digest, se
 from tests.support.contexts import RandomContext
 from tests.unit.operator.core.test_decide_properties import check_converges
 
-EXAMPLES = int(os.environ.get("FEDJOB_STATUS_EXAMPLES", "300"))
+EXAMPLES = int(os.environ.get("FEDJOB_STATUS_EXAMPLES") or 3 * settings().max_examples)
 NUMBERS = (-1, 0, 1, 2, 5, MAX_CLIENTS - 1, MAX_CLIENTS, MAX_ROUNDS, MAX_SAFE_INTEGER, -1e308, 1e308)
 TIMES = ("1970-01-01T00:00:00Z", "2026-01-01T00:00:50Z", "9999-12-31T23:59:59.999999Z")
 WORDS = ("", BOOT, "clients", "others", "sha256:0", "x" * 1024, chain_digest(1), *IntentState, *Phase, *Reason)

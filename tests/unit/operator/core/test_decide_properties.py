@@ -23,7 +23,7 @@ from fedjob_operator._core.state.actions import (
 from fedjob_operator._core.state.conditions import TERMINAL, TRANSITIONS, is_finished
 from tests.support.contexts import RandomContext
 
-EXAMPLES = int(os.environ.get("FEDJOB_DECIDE_EXAMPLES", "300"))
+EXAMPLES = int(os.environ.get("FEDJOB_DECIDE_EXAMPLES") or 3 * settings().max_examples)
 
 
 @given(seed=st.integers(0, 2**64 - 1))
