@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from typing import Any, Final, Protocol, cast, runtime_checkable
 
 from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS, WORKLOAD_OF_ALGORITHM
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol.algorithms._traits import AVERAGING, Traits
 
 IN_SCHEMA: Final = {name: kind for name, kind in STRATEGIES.items() if name not in WORKLOAD_OF_ALGORITHM}
@@ -38,11 +37,3 @@ def parameters_for_sites(name: str, parameters: Mapping[str, Any]) -> Mapping[st
     if kind is None or not issubclass(kind, _HasSiteForm):
         return parameters
     return cast("_HasSiteForm", kind.model_validate(parameters)).for_sites()
-
-
-def study_of(name: str, parameters: Mapping[str, Any]) -> StudyParameters | None:
-    """Return the settings of an algorithm that selects rows and columns by a formula; raise `ValidationError`."""
-    kind = STRATEGIES.get(name)
-    if kind is None or not issubclass(kind, StudyParameters):
-        return None
-    return kind.model_validate(parameters)
