@@ -36,7 +36,7 @@ def input_file(inputs: Any, *, by_name: bool) -> Iterator[Location | None]:
 
 
 def _write(inputs: Any, folder: Path, *, by_name: bool) -> Path:
-    """Write inputs as a JSON list. Tables are told by their methods, since pandas and Polars are optional."""
+    """Write inputs as a JSON list. Tables are recognised by their methods, since pandas and Polars are optional."""
     if not len(inputs):
         raise ValueError("it is empty")
     if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # a pandas Series, which is one row

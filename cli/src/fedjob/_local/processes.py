@@ -32,7 +32,7 @@ BASE_SECONDS = 6 * 3600.0
 
 def module_command(module: str, *arguments: str) -> list[str]:
     """Return a command that runs a module, and ends if this process does."""
-    # On Windows, the child's direct parent may be the launcher of a virtual environment, so it is told our id.
+    # On Windows, the child's direct parent may be the launcher of a virtual environment, so we pass our id.
     parent = [] if IS_UNIX else [str(os.getpid())]
     return [sys.executable, "-P", "-m", "fedjob_protocol._runtime.lifeline", *parent, module, *arguments]
 

@@ -385,7 +385,7 @@ def _column(grid: Grid, place: int, column: Column, terms: ColumnTerms | None, m
     values = column.values[is_filled]
     is_number = column.kind is Kind.NUMBER
     has_levels = not is_number or _are_codes(values)
-    listed = (terms.categories or ()) if terms else ()
+    listed = terms.categories if terms and terms.categories else ()
     counts = value_counts(column, grid.patients) if has_levels or listed else {}
     patients = patients_of(grid.patients, is_filled)
     rare_keys = {key for key, count in counts.items() if count < min_cell}
