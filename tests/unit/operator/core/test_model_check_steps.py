@@ -94,12 +94,15 @@ REFERENCES: Final = {"processes": lambda _: counted(5)}
 
 def setting(name: str, job: JobBuilder) -> Setting:
     built = job.build()
+    rates = dict(WHOLE_RATES)
+    if built.spec.strategy.name == "Study":  # an exception ends it, which has its own test
+        del rates["trainer raised"]
     return Setting(
         name=name,
         job=built,
         num_clients=num_clients(built.spec),
         world=WholeWorld,
-        faults=partial(draw_faults, rates=WHOLE_RATES),
+        faults=partial(draw_faults, rates=rates),
         gpus=2 if "clientPods" in job.spec else None,
         is_fixed=not job.spec["roundPolicy"],
     )
@@ -144,6 +147,15 @@ def test_a_job_survives_random_faults(name, prepared):
     kinds = cycle((which.faults, many_crashes, which.faults, late_requests))
     outcomes = [check(which, seed, baseline, faults=next(kinds)) for seed in range(2, 2 + SCHEDULES)]
     assert any(outcome.faults for outcome in outcomes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["subset", "masked subset", "subset in turns"])
+def test_a_study_fails_at_the_first_exception_of_a_site(name, prepared):
+    which, _ = prepared(name)
+    outcome = WholeWorld(which, 0, faults=exactly([Fault("trainer raised", 6)])).run()
+    assert outcome.status.condition(ConditionType.FAILED).reason == Reason.DATA_ERROR
+    assert outcome.status.rounds.committed == 1
 
 
 @pytest.mark.slow
