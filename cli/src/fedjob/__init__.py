@@ -8,6 +8,7 @@ import importlib
 from typing import TYPE_CHECKING
 
 from fedjob_protocol._compat import old_names
+from fedjob_protocol._runtime.garbage import collector_paused
 
 __all__ = [
     "ClusterArguments",
@@ -38,6 +39,7 @@ __all__ = [
     "WaitTimeoutError",
     "doctor",
     "fetch_data",
+    "fit",
     "list_runs",
     "open",
 ]
@@ -47,6 +49,7 @@ old_names.install(__name__)
 if TYPE_CHECKING:
     from fedjob._api.arguments import ClusterArguments, RunArguments
     from fedjob._api.federation import Federation
+    from fedjob._api.fit import fit
     from fedjob._api.flower import FlowerApp
     from fedjob._api.functions import doctor, fetch_data, list_runs, open  # noqa: A004 - like gzip.open
     from fedjob._api.job import Job
@@ -73,17 +76,36 @@ if TYPE_CHECKING:
     from fedjob._results.verification import Verification
     from fedjob_operator._report.privacy import Privacy
 else:
+    _HOMES = {
+        "ClusterArguments": "fedjob._api.arguments",
+        "Description": "fedjob._results.description",
+        "Federation": "fedjob._api.federation",
+        "FlowerApp": "fedjob._api.flower",
+        "Job": "fedjob._api.job",
+        "LogLine": "fedjob._local.logs",
+        "Logs": "fedjob._api.run",
+        "Model": "fedjob._api.model",
+        "Privacy": "fedjob_operator._report.privacy",
+        "Records": "fedjob._api.records",
+        "Report": "fedjob._api.report",
+        "Run": "fedjob._api.run",
+        "RunArguments": "fedjob._api.arguments",
+        "Verification": "fedjob._results.verification",
+        "doctor": "fedjob._api.functions",
+        "fetch_data": "fedjob._api.functions",
+        "fit": "fedjob._api.fit",
+        "list_runs": "fedjob._api.functions",
+        "open": "fedjob._api.functions",
+    }
+    """The module of each public name, apart from the errors."""
 
     def __getattr__(name: str) -> object:
         """Import the library on first use: that takes longer than all of ``fedjob --help``."""
         if name == "__version__":
             return importlib.import_module("fedjob_protocol._codes.routes").__version__
-        homes = "_errors", "_api.run", "_api.job", "_api.functions", "_api.federation", "_api.flower"
         if name in __all__:
-            for home in homes:
-                members = vars(importlib.import_module(f"fedjob.{home}"))
-                if name in members:
-                    return members[name]
+            with collector_paused():
+                return getattr(importlib.import_module(_HOMES.get(name, "fedjob._errors")), name)
         return old_names.moved(__name__, name)
 
     def __dir__() -> list[str]:

@@ -100,6 +100,38 @@ def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dic
     return data, study
 
 
+def tables_request(
+    tables: StrPath | Iterable[StrPath],
+    parameters: Mapping[str, Any],
+    *,
+    model: str | None,
+    clients: int | None,
+    privacy: Mapping[str, Any] | None,
+    sites: Mapping[str, Mapping[str, Any]] | None,
+    site_names: Sequence[str] = (),
+) -> TablesRequest:
+    """Check the arguments of `Job.from_tables` or `fit`, and return them as the options of a draft."""
+    data, study = split_parameters(parameters)
+    # A DataFrame is kept whole and refused below; listing it would take its columns for files.
+    files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
+    if not all(isinstance(file, str | os.PathLike) for file in files):
+        raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
+    is_by_site = isinstance(sites, Mapping) and all(isinstance(value, Mapping) for value in sites.values())
+    if sites is not None and not is_by_site:
+        raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
+    return TablesRequest(
+        tables=[location(cast("StrPath", file)) for file in files],
+        site_names=site_names,
+        parameters=data,
+        folder=Path.cwd(),
+        model=model,
+        clients=clients,
+        privacy=privacy,
+        study=study,
+        sites={site: _table_parameters(values) for site, values in (sites or {}).items()},
+    )
+
+
 def _refuse_fields(parameters: Mapping[str, Any], data: str) -> None:
     if fields := sorted(parameters.keys() & FederatedJobSpec.model_fields.keys()):
         raise UsageError(f"{fields[0]} is a field of the job, not of its {data}; add .replace({fields[0]}=…)")
@@ -217,24 +249,8 @@ class Job:
         """
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
-        data, study = split_parameters({"formula": formula, **parameters})
-        # A DataFrame is kept whole and refused below; listing it would take its columns for files.
-        files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
-        if not all(isinstance(file, str | os.PathLike) for file in files):
-            raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
-        is_by_site = isinstance(sites, Mapping) and all(isinstance(value, Mapping) for value in sites.values())
-        if sites is not None and not is_by_site:
-            raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
-        request = TablesRequest(
-            tables=[location(cast("StrPath", file)) for file in files],
-            parameters=data,
-            folder=Path.cwd(),
-            model=model,
-            clients=clients,
-            privacy=privacy,
-            study=study,
-            sites={site: _table_parameters(values) for site, values in (sites or {}).items()},
-        )
+        parameters = {"formula": formula, **parameters}
+        request = tables_request(tables, parameters, model=model, clients=clients, privacy=privacy, sites=sites)
         return cls._drafted(draft_tables(request), name, local_baseline=local_baseline)
 
     @classmethod

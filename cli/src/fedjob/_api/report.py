@@ -5,7 +5,7 @@ It only rearranges a finished document, whose small counts are already hidden. A
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,12 +13,13 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob._api.arguments import StrPath
-from fedjob._api.display import framed
+from fedjob._api.display import bullets, framed
 from fedjob._api.records import Records
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.locations import location, written
 from fedjob_operator._report import document
 from fedjob_operator._report.figures import figures
+from fedjob_operator._report.plain_text import as_plain_text
 from fedjob_operator._report.spreadsheet import as_csv
 from fedjob_operator._report.webpage import as_html
 from fedjob_protocol.algorithms import Curve, Result, Table, Text
@@ -26,10 +27,21 @@ from fedjob_protocol.wire import Answer, printable
 
 
 class Report:
-    """The [report](../studies/report.md) of a complete job, from `Run.report`. A notebook shows its page."""
+    """The [report](../studies/report.md) of a complete job, from `fit` or `Run.report`.
 
-    def __init__(self, content: document.Report) -> None:
+    `print` shows its estimates and warnings, and a notebook shows its page.
+    """
+
+    _draft_notes: Sequence[str] = ()  # for a report that an earlier release has pickled
+
+    def __init__(self, content: document.Report, draft_notes: Sequence[str] = ()) -> None:
         self._content = content
+        self._draft_notes = draft_notes  # the choices that `fit` has made for the user
+
+    @property
+    def digest(self) -> str:
+        """SHA-256 of the reported model and its history."""
+        return self._content.digest
 
     @property
     def coefficients(self) -> Records[None]:
@@ -189,8 +201,15 @@ class Report:
     def __repr__(self) -> str:
         return f"<Report of {self._content.job}, round {self._content.round}: {printable(self._content.title)}>"
 
+    @override
+    def __str__(self) -> str:
+        return as_plain_text(self._content, self._draft_notes)
+
+    def _repr_pretty_(self, printer: Any, _cycle: object) -> None:
+        printer.text(str(self))
+
     def _repr_html_(self) -> str:
-        return framed(self.to_text())
+        return bullets(self._draft_notes) + framed(self.to_text())
 
 
 def _record(item: Answer) -> dict[str, Any]:

@@ -65,7 +65,7 @@ def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_ro
         job = source.load()
     if on_round:
         history.update(job, is_last=True)
-    _check_outcome(source, job)
+    check_outcome(source, job)
 
 
 def _is_over(source: Source, runner: Runner | None, job: FederatedJob) -> bool:
@@ -74,7 +74,7 @@ def _is_over(source: Source, runner: Runner | None, job: FederatedJob) -> bool:
     return _has_stopped(job) or not source.is_running()
 
 
-def _check_outcome(source: Source, job: FederatedJob) -> None:
+def check_outcome(source: Source, job: FederatedJob) -> None:
     """Raise unless the job is complete; if it is, pass its warnings on."""
     if job.status.phase is Phase.FAILED:
         raise failure_of(source, job)

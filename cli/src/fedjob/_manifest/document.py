@@ -39,7 +39,7 @@ def new_document(
 
 def table_document(request: TablesRequest, head: Mapping[str, Any], tail: Mapping[str, Any]) -> dict[str, Any]:
     """Return a manifest for tables. Its spec has the fields of ``head``, then data and sites, then ``tail``."""
-    data, groups = data_and_groups(request.data, request.tables, request.folder, request.clients)
+    data, groups = data_and_groups(request.data, request.tables, request.folder, request.clients, request.site_names)
     if request.parameters:
         data["parameters"] = dict(request.parameters)
     if request.external:  # the sites of a federation, which have their own files
@@ -68,11 +68,11 @@ def prediction_document(request: TablesRequest, model: str, strategy: dict[str, 
 
 
 def data_and_groups(
-    data_set: str, files: Sequence[Location], folder: Path, clients: int | None
+    data_set: str, files: Sequence[Location], folder: Path, clients: int | None, names: Sequence[str] = ()
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     """Return ``data`` and ``clientGroups`` of a manifest in ``folder``: a site for each file, or parts of one file."""
     paths = [_path_from(folder, file) for file in files]
-    names = group_names(files)
+    names = names or group_names(files)
     if clients:
         data = {"name": data_set, "path": paths[0], "partition": {"scheme": "IID"}}
         return data, [{"name": names[0], "replicas": clients}]
@@ -91,4 +91,8 @@ def check_privacy(document: dict[str, Any]) -> None:
 def _path_from(folder: Path, file: Location) -> str:
     if isinstance(file, str):  # the URL of an object
         return file
-    return os.path.relpath(file.parent.resolve() / file.name, folder)
+    path = file.parent.resolve() / file.name
+    try:
+        return os.path.relpath(path, folder)
+    except ValueError:  # on Windows, it is on another drive
+        return str(path)

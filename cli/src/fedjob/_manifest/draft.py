@@ -8,6 +8,8 @@ manifests. A draft's *rehearsal* has what was found in the files. ``request.stud
 """
 
 from dataclasses import replace
+from pathlib import Path
+from typing import Any
 
 from pydantic.alias_generators import to_snake
 
@@ -17,7 +19,7 @@ from fedjob._manifest.label_draft import draft_for_label
 from fedjob._manifest.proposals import with_proposals, without_personal
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
-from fedjob._manifest.site_names import group_names, has_duplicates, site_of
+from fedjob._manifest.site_names import group_names, has_duplicates, site_of, valid_name
 from fedjob._manifest.workload import all_draftings
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
@@ -46,6 +48,21 @@ def draft_tables(request: TablesRequest) -> Draft:
     _check_privacy_unit(draft)
     _check_training(draft)
     return draft
+
+
+def draft_unread(request: TablesRequest) -> dict[str, Any] | None:
+    """Return the manifest that `draft_tables` writes if the files suggest no further options, without reading them.
+
+    The result is ``None`` if the manifest depends on the files in other ways too.
+    """
+    request = _with_group_names(request)
+    _check_request(request)
+    if any(isinstance(table, Path) and not table.exists() for table in request.tables):
+        return None  # `draft_tables` has the error for that
+    for drafting in all_draftings():
+        if document := drafting.from_options(request):
+            return document
+    return None
 
 
 def draft_examples(request: ExamplesRequest) -> Draft:
@@ -99,7 +116,10 @@ def check_outcome(request: TablesRequest) -> None:
 
 def _with_group_names(request: TablesRequest) -> TablesRequest:
     """Return a request that names each site by its client group, where the user may have named its file."""
-    sites = {site_of(name, request.tables): parameters for name, parameters in request.sites.items()}
+    if request.site_names:
+        sites = {valid_name(str(name)): parameters for name, parameters in request.sites.items()}
+    else:
+        sites = {site_of(name, request.tables): parameters for name, parameters in request.sites.items()}
     if len(sites) < len(request.sites):
         raise UsageError(f"two of {shortened(list(request.sites), 20)} are the same site; join their parameters")
     return replace(request, sites=sites)
@@ -110,7 +130,7 @@ def _check_request(request: TablesRequest) -> None:
     if not tables:
         raise UsageError(f"name the file of each site with {option('--table')} FILE")
     check_outcome(request)
-    groups = group_names(tables)
+    groups = request.site_names or group_names(tables)
     for site in request.sites:
         if site not in groups:
             raise UsageError(f"there is no site {site!r}; use the name that its file gives it: {shortened(groups, 20)}")

@@ -25,6 +25,8 @@ class TablesRequest:
 
     tables: Sequence[Location]
     """One file for each site; none for a federation."""
+    site_names: Sequence[str] = ()
+    """The name of each file's client group. By default, the files give the names."""
     parameters: Mapping[str, Any]
     """The parameters of the data set, such as ``label``."""
     folder: Path

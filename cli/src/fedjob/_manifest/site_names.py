@@ -25,7 +25,7 @@ def group_names(files: Sequence[Location]) -> list[str]:
     differ_only_by_folder = len(stems) == 1 and len(folders) > 1
     names: list[str] = []
     for path in paths:
-        stem = _valid_name(path.parent.name if differ_only_by_folder else path.stem)
+        stem = valid_name(path.parent.name if differ_only_by_folder else path.stem)
         name = stem
         number = 1
         while name in names:
@@ -59,7 +59,8 @@ def _without_compression(path: Path) -> Path:
     return path
 
 
-def _valid_name(text: str) -> str:
+def valid_name(text: str) -> str:
+    """Return a text as the name of a client group."""
     decomposed = unicodedata.normalize("NFKD", text.casefold())
     without_accents = "".join(char for char in decomposed if not unicodedata.combining(char))
     name = "-".join(re.findall("[a-z0-9]+", without_accents))

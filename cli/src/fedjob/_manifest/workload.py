@@ -55,6 +55,10 @@ class WorkloadDraft:
         """
         return None
 
+    def from_options(self, request: TablesRequest) -> dict[str, Any] | None:
+        """Return the manifest of `from_files` if it does not depend on the files, so that `fit` need not read them."""
+        return None
+
     def from_catalogue(
         self, request: TablesRequest | OfferedExamplesRequest, source: CatalogueSource
     ) -> FederationDraft | None:

@@ -2,6 +2,7 @@
 
 import os
 
+from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
 
@@ -10,7 +11,8 @@ def main() -> None:
     """Run the command."""
     hold_lifeline(os.environ)
     os.environ.update(user_variables(os.environ))
-    from fedjob_aggregator._command import main as command  # noqa: PLC0415
+    with collector_paused():
+        from fedjob_aggregator._command import main as command  # noqa: PLC0415
 
     command()
 

@@ -4,6 +4,7 @@ import os
 import sys
 
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
+from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
 
@@ -13,7 +14,8 @@ def main() -> None:
     _fix_hash_seed()
     hold_lifeline(os.environ)  # ends this process with its parent, if the parent has asked for that
     os.environ.update(user_variables(os.environ))
-    from fedjob_client import _command as command  # noqa: PLC0415
+    with collector_paused():
+        from fedjob_client import _command as command  # noqa: PLC0415
 
     command.main()
 

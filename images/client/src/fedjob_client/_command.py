@@ -34,6 +34,7 @@ from fedjob_client._policy.policy_file import check_record_rules, read_rules, re
 from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._program.code import with_code, with_dockerfile
 from fedjob_client._program.mandated import with_mandate
+from fedjob_client._tables.without_pandas import hide_pandas
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.errors import (
     ClientError,
@@ -57,6 +58,8 @@ from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol._privacy.accountant import ORDERS
 from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._runtime.environment import UNREAD_DRAFT_VARIABLE
+from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.options import Port, between, program
 from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol._runtime.system import escape_unencodable_output
@@ -313,13 +316,15 @@ def _run(settings: Settings) -> NoReturn:
     if not mandate_of(settings.site):  # a member that an agent has started opens no port
         listening = open_ports("fedjob-client", settings, recorder.registry, risk)
     # Imported here, because they import NumPy, which then reads its number of threads.
-    from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
-    from fedjob_client._program.examples import prepare_server  # noqa: PLC0415
-    from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
-    from fedjob_client._program.service import load_job  # noqa: PLC0415
-    from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
-    from fedjob_client._tasks.training import admit  # noqa: PLC0415
-    from fedjob_client.app import serve  # noqa: PLC0415
+    with collector_paused():
+        from fedjob_client._checks.proposals import refuse_unread_draft  # noqa: PLC0415
+        from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
+        from fedjob_client._program.examples import prepare_server  # noqa: PLC0415
+        from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
+        from fedjob_client._program.service import load_job  # noqa: PLC0415
+        from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
+        from fedjob_client._tasks.training import admit  # noqa: PLC0415
+        from fedjob_client.app import serve  # noqa: PLC0415
 
     try:
         check_own_key(settings.site, settings.state_dir)
@@ -330,6 +335,7 @@ def _run(settings: Settings) -> NoReturn:
             set_identity(os.environ, settings.config)
             config = with_code(settings.config, os.environ)
             _silence_statistics(config)
+            hide_pandas(config)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)
             check_job = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
             if not isinstance(loaded, LoadedHost):
@@ -337,6 +343,11 @@ def _run(settings: Settings) -> NoReturn:
                 prepare_server(loaded)
             elif config.training or (config.privacy and config.privacy.differential):
                 loaded.clients.call(config.index, check_job)  # the host's first client stands for all
+            if UNREAD_DRAFT_VARIABLE in os.environ:
+                if isinstance(loaded, LoadedHost):
+                    loaded.clients.call(config.index, lambda first: refuse_unread_draft(first.trainer))
+                else:
+                    refuse_unread_draft(loaded.trainer)
     except ClientError as error:
         if raised := raised_by_user(error):
             _log.info("traceback of the error:", exc_info=raised)

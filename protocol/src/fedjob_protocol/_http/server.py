@@ -35,6 +35,8 @@ LINGER_SECONDS: Final = 10.0
 """Time for which the rest of a refused body is read and dropped, so that its sender reads the answer."""
 GRACE_SECONDS: Final = 1
 """Time for open requests after SIGTERM."""
+CLOSE_SECONDS: Final = 0.002
+"""Time for the event loop to report the connections that it has just accepted or closed."""
 JOINED_BYTES: Final = 64 << 10
 """Largest body that is copied, to be sent with its head."""
 
@@ -204,6 +206,7 @@ class HttpServer(uvicorn.Server):
         super().__init__(config)
         self._on_started = started
         self._on_stopping = stopping
+        self._ticking: asyncio.Task[None] | None = None
 
     @override
     def run(self, sockets: list[socket.socket] | None = None) -> None:
@@ -222,10 +225,29 @@ class HttpServer(uvicorn.Server):
             await self._on_started()
 
     @override
+    async def main_loop(self) -> None:
+        """Run uvicorn's loop, which looks for a signal only ten times a second, as a task that `_stop` can end."""
+        ticking = asyncio.create_task(super().main_loop())
+        self._ticking = ticking
+        try:
+            await asyncio.wait([ticking])
+        finally:
+            self._ticking = None
+            ticking.cancel()
+
+    @override
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         if self.started:
             await self._on_stopping()
-        await super().shutdown(sockets)
+        for listener in (*self.servers, *(sockets or ())):
+            listener.close()
+        for connection in list(self.server_state.connections):
+            connection.shutdown()
+        await asyncio.sleep(CLOSE_SECONDS)
+        if self.server_state.connections or self.server_state.tasks:
+            await super().shutdown(sockets)  # it waits for them, and always for a tenth of a second
+        else:
+            await self.lifespan.shutdown()
 
     @override
     def capture_signals(self) -> AbstractContextManager[None]:  # type: ignore[override]  # uvicorn's is a generator
@@ -233,6 +255,8 @@ class HttpServer(uvicorn.Server):
 
     def _stop(self) -> None:
         self.should_exit = True
+        if ticking := self._ticking:
+            ticking.get_loop().call_soon_threadsafe(ticking.cancel)
 
 
 def open_ports(program: str, settings: ServerSettings, registry: CollectorRegistry, risk: str | None) -> socket.socket:

@@ -69,6 +69,8 @@ class ThreadedServer(ThreadingHTTPServer):
 
     def close(self) -> None:
         """Stop serving."""
+        with suppress(OSError):  # on Linux, this wakes the serving thread before its next poll
+            self.socket.shutdown(socket.SHUT_RDWR)
         self.shutdown()
         self.server_close()
 

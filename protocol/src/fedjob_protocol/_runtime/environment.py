@@ -8,3 +8,5 @@ FIXED_HASH_SEED: Final = {HASH_SEED_VARIABLE: "0"}
 that a trainer numbers with one."""
 TEMPORARY_STATE_VARIABLE: Final = "FEDJOB_TEMPORARY_STATE"
 """``1`` if a client's state directory is deleted with its pod."""
+UNREAD_DRAFT_VARIABLE: Final = "_FEDJOB_UNREAD_DRAFT"
+"""Tells the clients of `fedjob.fit` that their manifest was drafted without reading their tables."""

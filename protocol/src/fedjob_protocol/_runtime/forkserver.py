@@ -41,7 +41,9 @@ PROGRAM_MODULES: Final = (
     "fedjob_client.app",
     "fedjob_client._command",
     "uvicorn.lifespan.on",
-    "uvloop",
+    "uvicorn.loops.auto",
+    "uvicorn.loops.uvloop",
+    "encodings.idna",
 )
 """Modules that the programs import, whatever their job."""
 _NO_ALLOCATOR_THREAD: Final = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
@@ -196,6 +198,18 @@ class ForkServer:
         os.close(output)
         reader.feed_eof()
 
+    def is_idle(self) -> bool:
+        """Return whether the forking process is alive and all its programs have ended, so another job can use it."""
+        is_alive = self._process is not None and self._process.poll() is None
+        return is_alive and not (self._pending or self._programs or self._outputs)
+
+    def disown(self) -> None:
+        """In a forked copy of the process that owns this object: leave the forking process to that owner."""
+        if self._control is not None and self._process is not None:
+            self._control.close()
+            self._process.poll()  # finds that it is not our child, which prevents a ResourceWarning
+        self._control = None
+
     def close(self) -> None:
         """End the forking process. Running programs end with their standard input."""
         if self._control is None or self._process is None:
@@ -255,7 +269,7 @@ class ForkServer:
 
 def main() -> None:
     """Import the modules, then fork on request until the parent is gone."""
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # the end of the socket is not seen during imports
+    _signal_at_end_of_parent(signal.SIGKILL)
     gc.disable()  # until a program is forked: imports make objects that stay
     from fedjob_protocol.config import ONE_THREAD  # noqa: PLC0415 - slow
 
@@ -285,11 +299,22 @@ def main() -> None:
 def _import(modules: Sequence[str]) -> None:
     from fedjob_protocol._lazy_model import build_models  # noqa: PLC0415 - slow
 
+    _signal_at_end_of_parent(signal.SIGKILL)
     for module in modules:
         with suppress(Exception):  # the program that needs it reports the error
             importlib.import_module(module)
     build_models()
     gc.freeze()  # a collection would write to every object, and so copy the shared memory
+    _signal_at_end_of_parent(0)
+
+
+def _signal_at_end_of_parent(number: int) -> None:
+    """Have the kernel send a signal when the parent ends, or none with 0.
+
+    This is needed only during imports, when the end of the socket is not seen. It must not last longer: for the kernel,
+    the parent is the thread that has started this process, and other threads may use it later.
+    """
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, number)
 
 
 def _wakeup_pipe() -> tuple[int, int]:

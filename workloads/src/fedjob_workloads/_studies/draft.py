@@ -11,7 +11,7 @@ other jobs.
 
 import shlex
 from collections.abc import Collection
-from typing import Final
+from typing import Any, Final
 
 from typing_extensions import override
 
@@ -52,6 +52,15 @@ class StudyDrafting(WorkloadDraft):
         from fedjob_workloads._studies.drafting import files  # noqa: PLC0415 - imports NumPy
 
         return files.draft_study(request)
+
+    @override
+    def from_options(self, request: TablesRequest) -> dict[str, Any] | None:
+        if not request.study or request.privacy:  # a private study declares the values that its files have
+            return None
+        from fedjob_workloads._studies.drafting.document import formula_document  # noqa: PLC0415 - imports NumPy
+
+        document, _notes, _study = formula_document(request, len(request.tables))
+        return document
 
     @override
     def from_catalogue(

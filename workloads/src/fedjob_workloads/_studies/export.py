@@ -12,9 +12,8 @@ from typing_extensions import override
 from fedjob._observer import option
 from fedjob._results.workload import WorkloadExport
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._report.algorithm_results import aligned, indented
 from fedjob_operator._report.document import Report
-from fedjob_operator._report.numerals import effect_text, p_text
+from fedjob_operator._report.plain_text import estimate_lines
 from fedjob_protocol._codes.reasons import Reason
 
 _START_AGAIN: Final = "Correct the formula, its settings or the tables as the message says, and start a new job."
@@ -36,19 +35,7 @@ class StudyExport(WorkloadExport):
     @override
     def result_lines(self, report: Report) -> list[str]:
         """Return the table of estimates. The warnings were printed when they reached the status."""
-        title = f"result: {report.title}"
-        if not report.coefficients:
-            return [title]
-        if report.terms:  # the coefficients without the intercept
-            terms = report.terms
-            ratio = report.ratio  # the name of an exponentiated coefficient, such as odds ratio
-        else:  # there is only the intercept, whose exponential is no ratio
-            terms = list(report.coefficients)
-            ratio = None
-        header = ("term", f"{ratio or 'coefficient'} (95 % CI)", "p")
-        rows = [(term.term, effect_text(term, ratio), p_text(term.p)) for term in terms]
-        table = [line.replace("\N{MINUS SIGN}", "-") for line in aligned([header, *rows])]
-        return [title, *indented(table)]
+        return [f"result: {report.title}", *estimate_lines(report)]
 
 
 EXPORT: Final = StudyExport()

@@ -18,6 +18,12 @@ class StudyRules(WorkloadRules):
     """The rules for jobs with the strategy ``Study``."""
 
     yields_model = False
+    preloaded_modules = (
+        "fedjob_workloads._studies.trainer",
+        "fedjob_workloads._studies.policy",
+        "fedjob_client._datasets.reading.preloaded",
+        "fedjob_client._checks.proposals",
+    )
     refused_settings: ClassVar[Mapping[TrainingSetting, str]] = {
         "localBaseline": "compares predictions on held-out data, but a study with a formula estimates effects from "
         "all rows; remove it, and set siteEstimates for each site's own effect",

@@ -10,8 +10,10 @@ from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client._tables.personal_columns import personal_columns
 from fedjob_client._tables.site_table import SiteTable
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import DataError
+from fedjob_client.trainer import Trainer
 from fedjob_protocol._numerics.patients import count_patients, patient_total
 
 
@@ -42,6 +44,13 @@ def proposed_ignore(site: SiteTable) -> dict[str, str]:
     """Return the kind of content of each personal column by its key, unless the job names the column."""
     named = site.data_use.named_columns()
     return {key: content for key, content in personal_columns(site).items() if key not in named}
+
+
+def refuse_unread_draft(trainer: Trainer) -> None:
+    """Raise `DataError` if a draft that had read this trainer's table would have set more parameters."""
+    table = table_of(trainer)
+    if table is not None and (proposed_roles(table.site) or proposed_ignore(table.site)):
+        raise DataError("the table needs further parameters, so the manifest has to be drafted from it")
 
 
 def _roles_of_examples(site: SiteTable) -> dict[str, str]:

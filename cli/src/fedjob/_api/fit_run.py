@@ -1,0 +1,85 @@
+"""Draft and run the job of `fedjob.fit`.
+
+A *draft* is the manifest that fedjob writes for the user's tables. It normally reads them, to find a column that
+identifies patients or is personal. Most studies have none. So a study first runs with an *unread draft*, which comes
+from the arguments alone, and only its clients read the files. A client that finds such a column stops that job before
+round 1, and the normal draft takes over. Either way, the job that ends is that of `Job.from_tables`.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from fedjob._api.arguments import plan_of
+from fedjob._api.report import Report
+from fedjob._api.run import Run
+from fedjob._api.waiting import check_outcome
+from fedjob._engine.execution import start_job
+from fedjob._errors import DataError, JobFailedError, UsageError
+from fedjob._local.code import Code
+from fedjob._local.folder import RunFolder
+from fedjob._manifest.baseline import with_baseline
+from fedjob._manifest.draft import draft_tables, draft_unread
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.request import TablesRequest
+from fedjob._results.report import read_report
+from fedjob_operator._api.types import Phase
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._runtime.environment import UNREAD_DRAFT_VARIABLE
+from fedjob_protocol._runtime.forkserver import ForkServer
+
+
+@dataclass(frozen=True, kw_only=True)
+class FitRun:
+    """One call of `fedjob.fit`, whose tables are files."""
+
+    request: TablesRequest
+    name: str
+    local_baseline: bool
+    folder: Path
+    """The folder of the run."""
+    is_kept: bool
+    """False if that folder is deleted when the call ends."""
+    forks: ForkServer
+
+    def report(self) -> Report:
+        """Run the job to its end, and return its report."""
+        if RunFolder(self.folder).job_file.exists():
+            remedy = f"read it with fedjob.open({str(self.folder)!r}).report(), or use another dir="
+            raise UsageError(f"{self.folder} already has a run; {remedy}")
+
+        if document := draft_unread(self.request):
+            job = self._run(document, {UNREAD_DRAFT_VARIABLE: "1"})
+            has_failed_at_start = job.status.phase is Phase.FAILED and job.status.rounds.committed <= 0
+            if not has_failed_at_start:
+                return self._result(job, notes=())
+            RunFolder(self.folder).delete()
+
+        draft = draft_tables(self.request)
+        if errors := draft.rehearsal.survey.errors:
+            raise DataError("\n".join(errors))
+        return self._result(self._run(draft.document, {}), draft.notes)
+
+    def _run(self, document: dict[str, Any], variables: Mapping[str, str]) -> FederatedJob:
+        """Run a manifest, with further environment variables for its programs."""
+        document = with_baseline(document, is_wanted=self.local_baseline)
+        job = check_document({**document, "metadata": {"name": self.name}})
+        home = self.request.folder
+        plan = plan_of(home, Code(home), self.folder, arguments={}, resume=False)
+        plan = replace(plan, environment={**plan.environment, **variables})
+        runner = start_job(job, plan, self.forks)
+        with runner.attended():  # on Ctrl-C, this stops the programs and waits for their end
+            return runner.result()
+
+    def _result(self, job: FederatedJob, notes: Sequence[str]) -> Report:
+        source = RunFolder(self.folder)
+        try:
+            check_outcome(source, job)
+        except JobFailedError as error:
+            if self.is_kept:
+                error.run = Run(source)
+            else:
+                error.add_note("To keep the logs of the run, pass dir=.")
+            raise
+        return Report(read_report(source), notes)

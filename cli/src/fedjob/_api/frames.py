@@ -1,0 +1,132 @@
+"""Write the data frames of `fedjob.fit` to temporary Parquet files, since each client reads its own table.
+
+Frames are recognised by their methods, since pandas and Polars are optional.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob._errors import DataError, UsageError
+from fedjob._manifest.site_names import valid_name
+from fedjob._observer import warn
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import is_number, value_key
+
+_BY_NAME: Final = '{"north": north, "south": south}'
+_DOT: Final = re.compile(r"(?<![\w.])\.(?![\w.])")
+"""The term of a formula that stands for all other columns."""
+
+
+def site_files(tables: Any, folder: Path, formula: object) -> tuple[list[Any], list[str]]:
+    """Return a file for each site, and the sites' names if the user has given any. Frames are written to ``folder``."""
+    if not isinstance(tables, Mapping):
+        return _listed_files(tables), []
+    site_names = _site_names(tables)
+    files = []
+    for site, table in zip(site_names, tables.values(), strict=True):
+        if isinstance(table, str | os.PathLike):
+            files.append(table)
+            continue
+        if sum(other is table for other in tables.values()) > 1:
+            raise UsageError(f"site {site} has the same data frame as another, so its rows would count twice")
+        file = folder / f"{site}.parquet"
+        _write(table, file, site)
+        if isinstance(formula, str):
+            _warn_of_level_order(table, formula)
+        files.append(file)
+    return files, site_names
+
+
+@contextmanager
+def errors_about_frames(files: Sequence[Any], folder: Path) -> Iterator[None]:
+    """Let a `DataError` name the site of a data frame, in place of its temporary file in ``folder``."""
+    try:
+        yield
+    except DataError as error:
+        message = error.message
+        for file in files:
+            if isinstance(file, Path) and file.parent == folder:
+                any_path_to_it = rf"\S*{re.escape(str(Path(folder.name, file.name)))}"
+                message = re.sub(any_path_to_it, f"the data frame of {file.stem}", message)
+        if message == error.message:
+            raise
+        raise DataError(message) from None
+
+
+def _listed_files(tables: Any) -> list[Any]:
+    is_single = isinstance(tables, str) or hasattr(tables, "columns") or not isinstance(tables, Iterable)
+    files = [tables] if is_single else list(tables)
+    if not files or not all(isinstance(file, str | os.PathLike) for file in files):
+        raise UsageError(f"tables is a list of files, or has data frames by the names of their sites, as in {_BY_NAME}")
+    return files
+
+
+def _site_names(tables: Mapping[Any, Any]) -> list[str]:
+    """Return the keys as names of client groups: ``"St. Mary"`` becomes ``st-mary``, and ``3`` becomes ``site-3``."""
+    if not tables:
+        raise UsageError(f"tables is empty; give the table of each site, as in {_BY_NAME}")
+    keys_by_name: dict[str, Any] = {}
+    for key in tables:
+        name = valid_name(str(key))
+        if name in keys_by_name:
+            problem = f"the sites {keys_by_name[name]!r} and {key!r} would both be called {name}"
+            raise UsageError(f"{problem}; use short names that differ in their Latin letters or digits")
+        keys_by_name[name] = key
+    return list(keys_by_name)
+
+
+def _write(frame: Any, file: Path, site: str) -> None:
+    is_pandas = hasattr(frame, "to_parquet")
+    is_polars = hasattr(frame, "write_parquet")
+    if not is_pandas and not is_polars:
+        raise UsageError(f"site {site} has a {type(frame).__name__}; give a file, or a data frame of pandas or Polars")
+    try:
+        if is_pandas:
+            _storable(frame).to_parquet(file, engine="pyarrow", index=False)
+        else:
+            frame.write_parquet(file)
+    except (TypeError, ValueError, NotImplementedError, OverflowError) as error:
+        remedy = "keep only columns of numbers, texts and dates, each with its own name"
+        raise DataError(f"the data frame of {site} cannot be used ({error}); {remedy}") from error
+
+
+def _storable(frame: Any) -> Any:
+    """Return a copy of a pandas frame with the types that Parquet has. A named index becomes a column."""
+    index_names = [name for name in frame.index.names if name is not None and name not in frame.columns]
+    if index_names:
+        frame = frame.reset_index(index_names)
+    frame = frame.rename(columns=str)
+    if frame.columns.has_duplicates:
+        raise ValueError(f"it has two columns {frame.columns[frame.columns.duplicated()][0]!r}")
+    for name, kind in frame.dtypes.items():
+        # Such a column may mix numbers and words, or hold intervals. As text, it is read like one of a CSV file.
+        if kind.name in ("object", "category"):
+            frame[name] = frame[name].astype(object).map(str, na_action="ignore").astype("string")
+    return frame
+
+
+def _warn_of_level_order(frame: Any, formula: str) -> None:
+    """Warn of each categorical column that R or statsmodels would code differently, unless the formula codes it."""
+    for name, kind in zip(frame.columns, frame.dtypes, strict=True):
+        categories = getattr(kind, "categories", None)
+        if not hasattr(categories, "to_list"):
+            continue
+        word = rf"(?<![\w.])`?{re.escape(str(name))}`?(?![\w.])"
+        is_used = re.search(word, formula, re.IGNORECASE) or _DOT.search(formula)
+        has_stated_levels = re.search(rf"(factor|ordered|relevel)\(\s*{word}\)?\s*,", formula, re.IGNORECASE)
+        if not is_used or has_stated_levels:
+            continue
+        levels = kind.categories.to_list()
+        keys = tuple(value_key(str(level)) for level in levels)
+        is_factor = re.search(rf"(factor|ordered)\(\s*{word}", formula, re.IGNORECASE)
+        if len(keys) > 2 and all(map(is_number, keys)) and not is_factor:
+            warn(f"the categories of column {name!r} are read as numbers; for an effect of each, write factor({name})")
+        elif keys != in_order(keys):
+            listed = shortened([f'"{level}"' for level in levels], 8)
+            remedy = f"to keep their order and reference, write factor({name}, levels = c({listed}))"
+            warn(f"the categories of column {name!r} are sorted; {remedy}")

@@ -1,0 +1,44 @@
+"""The main results of a report as plain text, for a terminal and for ``print``."""
+
+from collections.abc import Sequence
+
+from fedjob_operator._report.algorithm_results import aligned, indented, result_lines
+from fedjob_operator._report.document import GroupSurvival, Report
+from fedjob_operator._report.numerals import effect_text, p_text
+from fedjob_protocol.wire import printable
+
+
+def as_plain_text(report: Report, further_notes: Sequence[str] = ()) -> str:
+    """Return the title, the estimates, the metrics, and all notes and warnings."""
+    lines = [report.title]
+    if flow := report.flow:
+        of_all = "" if flow.offered is None else f" of {flow.offered}"
+        lines.append(f"{flow.analysed}{of_all} rows are analysed")
+    lines += estimate_lines(report)
+    lines += [_median_line(curve) for curve in report.survival if curve.points]
+    lines += result_lines(report.results or ())
+    lines += [f"{name}: {value:.4g}" for name, value in report.metrics.overall.items()]
+    lines += [f"note: {note}" for note in (*report.caveats, *report.notes, *further_notes)]
+    lines += [f"warning: {warning}" for warning in report.warnings]
+    return "\n".join(map(printable, lines))
+
+
+def estimate_lines(report: Report) -> list[str]:
+    """Return the table of a regression's estimates, with their confidence intervals."""
+    if not report.coefficients:
+        return []
+    if report.terms:  # the coefficients without the intercept
+        terms = report.terms
+        ratio = report.ratio  # the name of an exponentiated coefficient, such as odds ratio
+    else:  # there is only the intercept, whose exponential is no ratio
+        terms = list(report.coefficients)
+        ratio = None
+    header = ("term", f"{ratio or 'coefficient'} (95 % CI)", "p")
+    rows = [(term.term, effect_text(term, ratio), p_text(term.p)) for term in terms]
+    table = [line.replace("\N{MINUS SIGN}", "-") for line in aligned([header, *rows])]
+    return list(indented(table))
+
+
+def _median_line(curve: GroupSurvival) -> str:
+    median = "not reached" if curve.median is None else f"{curve.median:g}"
+    return f"median survival of {curve.group}: {median}"
