@@ -40,6 +40,7 @@ PROGRAM_MODULES: Final = (
     "fedjob_aggregator._command",
     "fedjob_client.app",
     "fedjob_client._command",
+    "fedjob_client._checks.proposals",
     "uvicorn.lifespan.on",
     "uvicorn.loops.auto",
     "uvicorn.loops.uvloop",

@@ -22,7 +22,6 @@ class StudyRules(WorkloadRules):
         "fedjob_workloads._studies.trainer",
         "fedjob_workloads._studies.policy",
         "fedjob_client._datasets.reading.preloaded",
-        "fedjob_client._checks.proposals",
     )
     refused_settings: ClassVar[Mapping[TrainingSetting, str]] = {
         "localBaseline": "compares predictions on held-out data, but a study with a formula estimates effects from "
