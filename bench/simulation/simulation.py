@@ -21,6 +21,8 @@ ROUGHLY: Final = 1.25
 """Largest ratio that counts as the same."""
 SAMPLED_ROUNDS: Final = 10
 """Length of the runs that measure sizes. The status has as many rounds."""
+TRIAL_ROUNDS: Final = 10
+"""Length of the runs that find the fastest configuration of pfl-research."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,17 +58,25 @@ class Series:
         return Row(name=f"{self.name}: {what}", unit=unit, values=tuple(values))
 
 
-def alternate(contenders: Mapping[str, tuple[System, Experiment]], options: argparse.Namespace) -> list[Series]:
-    """Run the contenders in turn, with a new seed and the reverse order each time."""
+def alternate(
+    contenders: Mapping[str, tuple[System, Experiment]], options: argparse.Namespace, *, only_rounds: bool = False
+) -> list[Series]:
+    """Run the contenders in turn, with a new seed and the reverse order each time.
+
+    ``only_rounds`` omits the runs that fill the caches and measure sizes, which the time per round does not need.
+    """
     results = [Series(name) for name in contenders]
-    for system, experiment in contenders.values():
-        system.run(replace(experiment, rounds=2))
+    if not only_rounds:
+        for system, experiment in contenders.values():
+            system.run(replace(experiment, rounds=2))
     for pair in range(options.pairs):
         for series in results[:: -1 if pair % 2 else 1]:
             system, experiment = contenders[series.name]
             if not options.quick:
                 wait_until_idle()
             series.timed.append(system.run(replace(experiment, seed=pair)))
+            if only_rounds:
+                continue
             series.sampled.append(
                 system.run(replace(experiment, seed=pair, rounds=min(experiment.rounds, SAMPLED_ROUNDS)), sample=True)
             )
@@ -75,7 +85,7 @@ def alternate(contenders: Mapping[str, tuple[System, Experiment]], options: argp
 
 def pytorch(fedjob: Fedjob, options: argparse.Namespace) -> Section:
     """Compare 1,000 small PyTorch clients, with and without ``training.vectorize``, with pfl-research."""
-    experiment = Experiment(work="small", clients=1000, per_round=50, rounds=8 if options.quick else 30)
+    experiment = _small_clients(options)
     own = [fedjob, replace(fedjob, vectorize=True)]
     systems: list[System] = [*own, *pfl_configurations(install_pfl(options.environment))]
     loop, vectorized, *theirs = alternate({system.name: (system, experiment) for system in systems}, options)
@@ -97,6 +107,22 @@ def pytorch(fedjob: Fedjob, options: argparse.Namespace) -> Section:
         title=f"1,000 PyTorch clients, 50 per round; pfl's fastest configuration: {best.name}",
         rows=tuple(quantity(series) for quantity in quantities for series in (vectorized, loop, *theirs)),
         checks=tuple(checks),
+    )
+
+
+def vectorized_round(fedjob: Fedjob, options: argparse.Namespace) -> Section:
+    """Repeat one comparison of `pytorch` in far less time: a vectorized round beside pfl's fastest configuration."""
+    experiment = _small_clients(options)
+    trial = replace(experiment, rounds=min(experiment.rounds, TRIAL_ROUNDS))
+    configurations = pfl_configurations(install_pfl(options.environment))
+    fastest = min(configurations, key=lambda system: median(system.run(trial).gaps))
+    systems: list[System] = [replace(fedjob, vectorize=True), fastest]
+    ours, theirs = alternate({system.name: (system, experiment) for system in systems}, options, only_rounds=True)
+    return Section(
+        name="vectorized",
+        title=f"1,000 PyTorch clients, 50 per round; pfl's fastest configuration: {fastest.name}",
+        rows=(ours.per_round(), theirs.per_round(), ours.accuracy(), theirs.accuracy()),
+        checks=(_ratio(f"per round, of {fastest.name}", Series.per_round, ours, theirs, 0.5),),
     )
 
 
@@ -141,7 +167,7 @@ def scale(fedjob: Fedjob, options: argparse.Namespace) -> Section:
     )
 
 
-ROWS: Final = {"pytorch": pytorch, "logistic": logistic, "start": start, "scale": scale}
+ROWS: Final = {"pytorch": pytorch, "vectorized": vectorized_round, "logistic": logistic, "start": start, "scale": scale}
 
 
 def main() -> None:
@@ -155,7 +181,7 @@ def main() -> None:
     require_linux()
     options.pairs = options.pairs or (1 if options.quick else 3)
     names, machine = options.only or list(ROWS), {**describe(), "hosts": str(options.hosts)}
-    if "pytorch" in names:
+    if "pytorch" in names or "vectorized" in names:
         install_pfl(options.environment)
         machine |= versions()
     print(", ".join(f"{key} {value}" for key, value in machine.items()), flush=True)
@@ -167,6 +193,10 @@ def main() -> None:
         print(f"\n{sections[-1].text()}", flush=True)
         if options.json:
             write_json(options.json, machine, sections)
+
+
+def _small_clients(options: argparse.Namespace) -> Experiment:
+    return Experiment(work="small", clients=1000, per_round=50, rounds=8 if options.quick else 30)
 
 
 def _ratio(name: str, quantity: Callable[[Series], Row], first: Series, second: Series, goal: float) -> Check:
