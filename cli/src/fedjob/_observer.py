@@ -4,6 +4,7 @@ The default observer serves the Python API, with ``logging`` and ``warnings``. T
 prints. The observer also decides how a message spells an option.
 """
 
+import inspect
 import logging
 import warnings
 from collections.abc import Callable, Iterator
@@ -14,6 +15,7 @@ from threading import Thread
 from typing import TYPE_CHECKING, Final
 
 from fedjob._errors import FedjobWarning
+from fedjob_protocol._packages import is_our_module
 
 if TYPE_CHECKING:
     from fedjob_operator._reconcile import OnChange
@@ -38,7 +40,9 @@ class Observer:
 
     def warn(self, text: str) -> None:
         """Take a problem that stops nothing."""
-        warnings.warn(text.removeprefix("warning: ").removeprefix("fedjob: "), FedjobWarning, stacklevel=1)
+        warnings.warn(
+            text.removeprefix("warning: ").removeprefix("fedjob: "), FedjobWarning, stacklevel=_level_of_user()
+        )
 
     def waiting(self, _task: str, /) -> AbstractContextManager[OnBytes]:
         """Return a context for the time that a task takes."""
@@ -55,6 +59,16 @@ class Observer:
     def option(self, flag: str, value: str = "", /) -> str:
         """Return an option as the user writes it. In Python, ``--run-config`` is ``run_config=``."""
         return f"{flag.removeprefix('--').replace('-', '_')}={value}"
+
+
+def _level_of_user() -> int:
+    """Return the ``stacklevel`` with which a warning shows the line of the user's call, and none of ours."""
+    level = 0
+    frame = inspect.currentframe()
+    while frame is not None and is_our_module(frame.f_globals.get("__name__", "")):
+        frame = frame.f_back
+        level += 1
+    return level
 
 
 _current: Final = ContextVar("observer", default=Observer())  # noqa: B039 - it has no state

@@ -88,6 +88,7 @@ def test_a_warning_is_issued_and_printed(frames):
     with pytest.warns(fedjob.FedjobWarning) as issued:
         report = fedjob.fit(FORMULA, frames)
     assert any("'age'" in str(warning.message) for warning in issued)
+    assert {warning.filename for warning in issued} == {__file__}
     assert report.warnings
     assert all(f"warning: {warning}" in str(report) for warning in report.warnings)
 

@@ -50,11 +50,14 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch, borrowed_fork_server() as forks:
         with collector_paused():
             from fedjob._api.arguments import absolute  # noqa: PLC0415
+            from fedjob._api.fit_arguments import check_arguments  # noqa: PLC0415
             from fedjob._api.fit_run import FitRun  # noqa: PLC0415
+            from fedjob._api.frame_categories import category_warnings  # noqa: PLC0415
             from fedjob._api.frames import errors_about_frames, site_files  # noqa: PLC0415
             from fedjob._api.job import tables_request  # noqa: PLC0415
 
-        files, site_names = site_files(tables, Path(scratch), formula)
+        check_arguments(formula, parameters)
+        files, site_names = site_files(tables, Path(scratch))
         request = tables_request(
             files,
             {"formula": formula, **parameters},
@@ -71,6 +74,7 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
             folder=absolute(dir) or Path(scratch, "run"),
             is_kept=dir is not None,
             forks=forks,
+            frame_warnings=category_warnings(tables, formula),
         )
         with errors_about_frames(files, Path(scratch)):
             return run.report()

@@ -23,6 +23,7 @@ from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.draft import draft_tables, draft_unread
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import TablesRequest
+from fedjob._observer import warn
 from fedjob._results.report import read_report
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -42,12 +43,16 @@ class FitRun:
     is_kept: bool
     """False if that folder is deleted when the call ends."""
     forks: ForkServer
+    frame_warnings: Sequence[str]
+    """Warnings about the data frames from which the files were written."""
 
     def report(self) -> Report:
         """Run the job to its end, and return its report."""
         if RunFolder(self.folder).job_file.exists():
             remedy = f"read it with fedjob.open({str(self.folder)!r}).report(), or use another dir="
             raise UsageError(f"{self.folder} already has a run; {remedy}")
+        for warning in self.frame_warnings:
+            warn(warning)
 
         if document := draft_unread(self.request):
             job = self._run(document, {UNREAD_DRAFT_VARIABLE: "1"})
@@ -82,4 +87,4 @@ class FitRun:
             else:
                 error.add_note("To keep the logs of the run, pass dir=.")
             raise
-        return Report(read_report(source), notes)
+        return Report(read_report(source), [*notes, *self.frame_warnings])

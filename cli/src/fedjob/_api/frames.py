@@ -12,17 +12,11 @@ from typing import Any, Final
 
 from fedjob._errors import DataError, UsageError
 from fedjob._manifest.site_names import valid_name
-from fedjob._observer import warn
-from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, value_key
 
 _BY_NAME: Final = '{"north": north, "south": south}'
-_DOT: Final = re.compile(r"(?<![\w.])\.(?![\w.])")
-"""The term of a formula that stands for all other columns."""
 
 
-def site_files(tables: Any, folder: Path, formula: object) -> tuple[list[Any], list[str]]:
+def site_files(tables: Any, folder: Path) -> tuple[list[Any], list[str]]:
     """Return a file for each site, and the sites' names if the user has given any. Frames are written to ``folder``."""
     if not isinstance(tables, Mapping):
         return _listed_files(tables), []
@@ -36,8 +30,6 @@ def site_files(tables: Any, folder: Path, formula: object) -> tuple[list[Any], l
             raise UsageError(f"site {site} has the same data frame as another, so its rows would count twice")
         file = folder / f"{site}.parquet"
         _write(table, file, site)
-        if isinstance(formula, str):
-            _warn_of_level_order(table, formula)
         files.append(file)
     return files, site_names
 
@@ -62,7 +54,7 @@ def _listed_files(tables: Any) -> list[Any]:
     is_single = isinstance(tables, str) or hasattr(tables, "columns") or not isinstance(tables, Iterable)
     files = [tables] if is_single else list(tables)
     if not files or not all(isinstance(file, str | os.PathLike) for file in files):
-        raise UsageError(f"tables is a list of files, or has data frames by the names of their sites, as in {_BY_NAME}")
+        raise UsageError(f"tables must be files, or data frames by the names of their sites, as in {_BY_NAME}")
     return files
 
 
@@ -108,25 +100,3 @@ def _storable(frame: Any) -> Any:
         if kind.name in ("object", "category"):
             frame[name] = frame[name].astype(object).map(str, na_action="ignore").astype("string")
     return frame
-
-
-def _warn_of_level_order(frame: Any, formula: str) -> None:
-    """Warn of each categorical column that R or statsmodels would code differently, unless the formula codes it."""
-    for name, kind in zip(frame.columns, frame.dtypes, strict=True):
-        categories = getattr(kind, "categories", None)
-        if not hasattr(categories, "to_list"):
-            continue
-        word = rf"(?<![\w.])`?{re.escape(str(name))}`?(?![\w.])"
-        is_used = re.search(word, formula, re.IGNORECASE) or _DOT.search(formula)
-        has_stated_levels = re.search(rf"(factor|ordered|relevel)\(\s*{word}\)?\s*,", formula, re.IGNORECASE)
-        if not is_used or has_stated_levels:
-            continue
-        levels = kind.categories.to_list()
-        keys = tuple(value_key(str(level)) for level in levels)
-        is_factor = re.search(rf"(factor|ordered)\(\s*{word}", formula, re.IGNORECASE)
-        if len(keys) > 2 and all(map(is_number, keys)) and not is_factor:
-            warn(f"the categories of column {name!r} are read as numbers; for an effect of each, write factor({name})")
-        elif keys != in_order(keys):
-            listed = shortened([f'"{level}"' for level in levels], 8)
-            remedy = f"to keep their order and reference, write factor({name}, levels = c({listed}))"
-            warn(f"the categories of column {name!r} are sorted; {remedy}")

@@ -21,6 +21,7 @@ from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
 
 HIDDEN: Final = "hidden, as it would give a small count away"
+CRUDE_LEGEND: Final = "A crude estimate is from the same rows, without the other terms."
 
 
 class Cell(Answer):

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from fedjob_operator._report.algorithm_results import aligned, indented, result_lines
-from fedjob_operator._report.document import GroupSurvival, Report
+from fedjob_operator._report.document import CRUDE_LEGEND, GroupSurvival, Report
 from fedjob_operator._report.numerals import effect_text, p_text
 from fedjob_protocol.wire import printable
 
@@ -15,10 +15,12 @@ def as_plain_text(report: Report, further_notes: Sequence[str] = ()) -> str:
         of_all = "" if flow.offered is None else f" of {flow.offered}"
         lines.append(f"{flow.analysed}{of_all} rows are analysed")
     lines += estimate_lines(report)
-    lines += [_median_line(curve) for curve in report.survival if curve.points]
+    by = report.baseline.by if report.baseline else None
+    lines += [_median_line(curve, by) for curve in report.survival if curve.points]
     lines += result_lines(report.results or ())
     lines += [f"{name}: {value:.4g}" for name, value in report.metrics.overall.items()]
-    lines += [f"note: {note}" for note in (*report.caveats, *report.notes, *further_notes)]
+    caveats = [caveat for caveat in report.caveats if caveat != CRUDE_LEGEND]  # this text has no crude estimates
+    lines += [f"note: {note}" for note in (*caveats, *report.notes, *further_notes)]
     lines += [f"warning: {warning}" for warning in report.warnings]
     return "\n".join(map(printable, lines))
 
@@ -39,6 +41,7 @@ def estimate_lines(report: Report) -> list[str]:
     return list(indented(table))
 
 
-def _median_line(curve: GroupSurvival) -> str:
+def _median_line(curve: GroupSurvival, by: str | None) -> str:
     median = "not reached" if curve.median is None else f"{curve.median:g}"
-    return f"median survival of {curve.group}: {median}"
+    group = f"{by} = {curve.group}" if by else curve.group
+    return f"median survival ({group}): {median}"

@@ -4,7 +4,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob import DataError, FedjobWarning, UsageError
+from fedjob import DataError, UsageError
+from fedjob._api.fit_arguments import check_arguments
+from fedjob._api.frame_categories import category_warnings
 from fedjob._api.frames import site_files
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client._datasets.reading.reader import read_table
@@ -26,7 +28,7 @@ FRAME = pd.DataFrame({"age": [50, 60]})
 def test_a_column_is_read_like_that_of_a_csv_file(cells, tmp_path):
     frame = pd.concat([pd.DataFrame({"dose": cells, "age": [50, 61, 72, 43]})] * 10).set_index("age")
     before = frame.copy()
-    (file,), _ = site_files({"north": frame}, tmp_path, None)
+    (file,), _ = site_files({"north": frame}, tmp_path)
     ours = read_table(file, FileFormat(), Wanted()).columns
     expected = read_table(frame.to_csv().encode(), FileFormat(), Wanted()).columns
     for key in ("age", "dose"):
@@ -49,19 +51,27 @@ def test_a_column_is_read_like_that_of_a_csv_file(cells, tmp_path):
 )
 def test_unusable_tables_are_refused(tables, message, tmp_path):
     with pytest.raises((UsageError, DataError), match=message):
-        site_files(tables, tmp_path, "age ~ 1")
+        site_files(tables, tmp_path)
 
 
 def test_the_name_of_a_site_is_no_path(tmp_path):
-    assert site_files({"../Köln": FRAME}, tmp_path, None) == ([tmp_path / "koln.parquet"], ["koln"])
+    assert site_files({"../Köln": FRAME}, tmp_path) == ([tmp_path / "koln.parquet"], ["koln"])
 
 
-@pytest.mark.filterwarnings("error")
-def test_categories_that_r_would_code_differently_get_a_warning(tmp_path):
+def test_categories_that_r_would_code_differently_get_one_warning():
     arm = pd.Categorical(["drug", "placebo", "drug"], ["placebo", "drug"])
-    tables = {"north": pd.DataFrame({"arm": arm, "stage": pd.Categorical([1, 2, 3])})}
-    with pytest.warns(FedjobWarning, match=r'factor\(arm, levels = c\("placebo", "drug"\)\)'):
-        site_files(tables, tmp_path, "ill ~ arm")
-    with pytest.warns(FedjobWarning, match=r"write factor\(stage\)"):
-        site_files(tables, tmp_path, "ill ~ stage")
-    site_files(tables, tmp_path, 'ill ~ relevel(arm, ref = "placebo") + factor(stage) + .site')
+    frame = pd.DataFrame({"arm": arm, "stage": pd.Categorical([1, 2, 3])})
+    tables = {"north": frame, "south": frame.copy(), "west": "west.csv"}
+    of_arm, of_stage = category_warnings(tables, "ill ~ .")
+    assert of_arm.endswith('relevel(arm, ref = "placebo")')
+    assert of_stage.endswith("factor(stage)")
+    assert not category_warnings(tables, 'ill ~ relevel(arm, ref = "placebo") + factor(stage) + .site')
+
+
+@pytest.mark.parametrize(
+    ("formula", "name", "message"),
+    [(["a.csv"], "by", "must be the formula"), ("y ~ x", "subest", "mean subset"), ("y ~ x", "family", "model=")],
+)
+def test_a_slip_in_the_arguments_gets_its_remedy(formula, name, message):
+    with pytest.raises(UsageError, match=message):
+        check_arguments(formula, ["time_grid", "missingValues", "label", name])

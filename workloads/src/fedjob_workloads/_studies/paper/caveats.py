@@ -8,7 +8,7 @@ variable's *reference* level. ``words`` has the study's formula and result, and 
 
 from collections.abc import Iterator, Sequence
 
-from fedjob_operator._report.document import HIDDEN, Report
+from fedjob_operator._report.document import CRUDE_LEGEND, HIDDEN, Report
 from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_protocol._schemas.study_result import Part
 from fedjob_workloads._studies.paper.names import Names
@@ -18,7 +18,7 @@ from fedjob_workloads._studies.paper.wording import Wording
 def caveats(words: Wording, report: Report) -> Iterator[str]:
     """Yield the footnotes that apply to the estimates in a report."""
     if report.crude and len(words.formula.terms) > 1:
-        yield "A crude estimate is from the same rows, without the other terms."
+        yield CRUDE_LEGEND
     if any(term.reason == HIDDEN for term in report.crude or ()):
         yield f"It is hidden if it would give away a count below {report.min_cell}."
     yield from _interactions(words)
