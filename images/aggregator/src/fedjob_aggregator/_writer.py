@@ -277,11 +277,8 @@ class Writer:
 
     def _check_rows(self, rows: int, changed: list[str]) -> None:
         """Refuse another number of rows than the survey found before round 1; ``changed`` names the suspected sites."""
-        initial_record = self._store.log.record(0)
-        if not initial_record or not initial_record.survey:
-            return
-        surveyed = sum(site.summary.rows for site in initial_record.survey.sites)
-        if surveyed != rows:
+        surveyed = self._store.log.surveyed_rows()
+        if surveyed is not None and surveyed != rows:
             change = f"the sites have {rows} rows, but had {surveyed} in the survey"
             where = f" at {shortened(changed, 5)}" if changed else ""
             raise AlgorithmError(f"{change}: a table has changed{where}; start a new job")

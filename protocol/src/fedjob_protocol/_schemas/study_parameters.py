@@ -8,7 +8,7 @@ columns to read, and which *variables* to compute. For ``ill ~ log(crp)`` with t
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Annotated, Any, Final, Self, TypeAlias
 
 from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, WithJsonSchema, model_validator
@@ -26,6 +26,9 @@ STUDY: Final = "Study"
 COX: Final = "cox"
 ORDINAL: Final = "ordinal"
 MAX_DESCRIBED: Final = 200
+
+_expand_once: Final = lru_cache(maxsize=4)(expand)
+"""Every step of every round needs the terms of the same formula."""
 
 
 def _parsed(value: object) -> object:
@@ -111,7 +114,7 @@ class StudyParameters(Message):
 
     def selection(self, columns: Iterable[str] = ()) -> "Selection":
         """Return what the study reads, given the keys of a table's columns with numbers or categories."""
-        return Selection(self, expand(self.formula, in_order(columns)))
+        return Selection(self, _expand_once(self.formula, tuple(in_order(columns))))
 
     def for_sites(self) -> dict[str, Any]:
         """Return the parameters as JSON, with trees in place of texts."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_protocol._numerics.sums import from_fixed, to_fixed
+from fedjob_protocol._numerics.sums import LARGEST, ONE
 from fedjob_protocol._numerics.tensors import Array, TensorSchema
 from fedjob_protocol._steps.lazy_arrays import flat_begins
 
@@ -24,9 +24,15 @@ class ExactSums:
         self._per_site: dict[str, dict[int, Array]] = {name: {} for name in per_site}
 
     def add(self, client: int, arrays: Mapping[str, Array]) -> None:
-        """Add a client's tensors."""
-        values = (value for spec in self._schema.tensors for value in arrays[spec.name].ravel().tolist())
-        self.add_integers([*map(to_fixed, values)])
+        """Add a client's tensors; raise `ValueError` if a value is too large or not finite."""
+        empty = np.zeros(0)  # makes the result float64, and serves a schema without tensors
+        values = np.concatenate([empty, *(arrays[spec.name].ravel() for spec in self._schema.tensors)])
+        largest = np.abs(values).max(initial=0)
+        if not largest <= LARGEST:
+            raise ValueError(f"{largest:.4g} cannot be added up: the limit is {LARGEST:.4g}")
+        nonzero = np.flatnonzero(values)  # most cells of a histogram are empty
+        units = np.rint(values[nonzero] * float(ONE))  # scaling by a power of two is exact
+        self._sums[nonzero] += np.array([*map(int, units.tolist())], dtype=object)
         for name, by_client in self._per_site.items():
             by_client[client] = np.array(arrays[name], dtype=np.float64)
 
@@ -36,8 +42,9 @@ class ExactSums:
 
     def totals(self) -> dict[str, Any]:
         """Return the totals by tensor."""
+        values = self._sums.astype(np.float64) / float(ONE)  # rounds once, to the nearest float
         totals: dict[str, Any] = {}
         for spec, begin in zip(self._schema.tensors, flat_begins(self._schema).values(), strict=True):
-            values = [*map(from_fixed, self._sums[begin : begin + spec.elements])]
-            totals[spec.name] = np.array(values, dtype=np.float64).reshape(spec.shape)
+            # A view could be aligned differently, and some BLAS kernels would then give other bits.
+            totals[spec.name] = values[begin : begin + spec.elements].reshape(spec.shape).copy()
         return totals | {name: dict(sorted(by_client.items())) for name, by_client in self._per_site.items()}

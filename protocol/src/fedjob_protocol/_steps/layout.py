@@ -37,7 +37,8 @@ class Layout:
         _check(channels, traits)
         self.channels = channels
         self._update_schema = model.as_delta()  # the model's tensors, in float32
-        specs = [spec for name in channels for spec in self._specs(name)]
+        self._specs = {name: self._specs_of(name) for name in channels}
+        specs = [spec for name in channels for spec in self._specs[name]]
         self.schema = TensorSchema.of(specs)
         self.weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
         self.exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
@@ -56,7 +57,7 @@ class Layout:
         tensors = {}
         for name, channel in self.channels.items():
             parts = [values[name]] if channel.shape is not None else self._by_tensor(name, values[name])
-            for spec, part in zip(self._specs(name), parts, strict=True):
+            for spec, part in zip(self._specs[name], parts, strict=True):
                 tensors[spec.name] = _fitted(spec, part, f"contribute: the channel {name!r}")
         return tensors
 
@@ -77,14 +78,14 @@ class Layout:
                 return exact[self._name(name)]
             if channel.shape is None:
                 return Tensors(self._update_schema, partial(read, name))
-            (spec,) = self._specs(name)
+            (spec,) = self._specs[name]
             return read(name, tensor=None, begin=0, count=spec.elements).reshape(spec.shape)
 
         return {name: total(name, channel) for name, channel in self.channels.items()}
 
     def tensor_names(self, channel: str) -> list[str]:
         """Return the names of a channel's tensors in an upload."""
-        return [spec.name for spec in self._specs(channel)]
+        return [spec.name for spec in self._specs[channel]]
 
     def _name(self, channel: str, tensor: str | None = None) -> str:
         """Name a tensor of the upload. A plain update has the names of the model."""
@@ -94,7 +95,7 @@ class Layout:
             return tensor
         return f"{channel}/{tensor}"
 
-    def _specs(self, name: str) -> list[TensorSpec]:
+    def _specs_of(self, name: str) -> list[TensorSpec]:
         """Return the tensors of a channel: one, or without a shape one for each tensor of the model."""
         channel = self.channels[name]
         if channel.shape is None:

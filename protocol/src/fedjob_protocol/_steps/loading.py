@@ -5,12 +5,13 @@ The manifest declares the *traits* of a custom algorithm, the facts by which the
 class with other traits. The operator never imports this module, since it may run the user's code.
 """
 
+import json
 import os
 import re
 import sys
 from collections.abc import Mapping
-from copy import deepcopy
-from functools import cache
+from copy import copy, deepcopy
+from functools import cache, lru_cache
 from importlib import import_module
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
@@ -121,11 +122,25 @@ def _check_traits(settings: StrategySettings, strategy: Strategy | Algorithm) ->
 
 
 def _built_in(settings: StrategySettings) -> Strategy | Algorithm:
-    kind = implementation(settings.name)
     try:
-        parameters = STRATEGIES[settings.name].model_validate(settings.parameters)
+        parameters_json = json.dumps(settings.parameters)
+    except (TypeError, ValueError):  # YAML has further types, such as dates
+        return _create_built_in(settings.name, settings.parameters)
+    return copy(_prototype(settings.name, parameters_json))
+
+
+@lru_cache(maxsize=4)  # each round has the same parameters, and checking a formula takes milliseconds
+def _prototype(name: str, parameters_json: str) -> Strategy | Algorithm:
+    """Return a built-in algorithm with checked parameters. Use only copies, so that it stays as it was created."""
+    return _create_built_in(name, json.loads(parameters_json))
+
+
+def _create_built_in(name: str, given: Mapping[str, Any]) -> Strategy | Algorithm:
+    kind = implementation(name)
+    try:
+        parameters = STRATEGIES[name].model_validate(given)
     except ValidationError as error:
-        raise _refusal(settings.name, field_errors(error)) from None
+        raise _refusal(name, field_errors(error)) from None
     strategy: Strategy | Algorithm = kind(**dict(parameters))
     return strategy
 

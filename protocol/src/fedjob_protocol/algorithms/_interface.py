@@ -17,8 +17,9 @@ such as whether it trains. The *survey* is the comparison of the sites' columns 
 
 import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any, ClassVar, Generic, Self, cast
 
 from typing_extensions import TypeVar
@@ -88,6 +89,22 @@ class State:
     def complete(self, message: str = "the algorithm has its result") -> Self:
         """Return a state that ends the job as ``Complete``."""
         return replace(self, conclusion=message[:MAX_MESSAGE])
+
+    @cached_property
+    def _derived(self) -> dict[object, Any]:
+        """The results of `derived`, by function. It is no field, so `replace` does not carry them over."""
+        return {}
+
+
+ValueT = TypeVar("ValueT")
+
+
+def derived(state: State, function: Callable[[State], ValueT]) -> ValueT:
+    """Return the result of a pure function of a state. It is computed once, and lives as long as that state."""
+    results: dict[object, ValueT] = state._derived  # noqa: SLF001 - hidden from users' algorithms
+    if function not in results:
+        results[function] = function(state)
+    return results[function]
 
 
 StateT = TypeVar("StateT", default=State)

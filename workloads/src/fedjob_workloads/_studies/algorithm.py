@@ -25,6 +25,7 @@ from fedjob_protocol._schemas.study_parameters import STUDY, Selection, StudyPar
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Result, Site, State, Sum, Totals
+from fedjob_protocol.algorithms._interface import derived
 from fedjob_protocol.declaration import built_in
 from fedjob_workloads._studies.design.model_frame import Frame, FramedRows
 from fedjob_workloads._studies.rounds.census import Census
@@ -65,7 +66,7 @@ class Study(StudyParameters, Analysis):
     def ask(self, state: State) -> Mapping[str, Channel]:
         if _is_census(state):
             return prefixed(CENSUS, self._census(state).ask())
-        return _joined({task.name: task.sums for task in self._open_tasks(state)})
+        return _joined({task.name: task.sums for task in derived(state, self._round_tasks)})
 
     @override
     @_as_algorithm_errors()
@@ -78,7 +79,7 @@ class Study(StudyParameters, Analysis):
             raise AlgorithmError(f"{problem}; list that in data.parameters.ignore")
         if _is_census(state):
             return prefixed(CENSUS, self._census(state).contribute(frame))
-        return _joined({task.name: task.contribute(frame) for task in self._open_tasks(state)})
+        return _joined({task.name: task.contribute(frame) for task in derived(state, self._round_tasks)})
 
     @override
     @_as_algorithm_errors()
@@ -88,7 +89,7 @@ class Study(StudyParameters, Analysis):
         if _is_census(state):
             memories[CENSUS] = self._census(state).update(totals_by_task[CENSUS], totals.weights)
         else:
-            for name, task, memory, _ in self._open_tasks(state):
+            for name, task, memory, _ in derived(state, self._round_tasks):
                 memories[name] = task.update(memory, totals_by_task[name])
         arrays = {name: np.array(value, dtype=np.float64, order="C") for name, value in _joined(memories).items()}
         state = state.replace(arrays=arrays)
@@ -118,6 +119,10 @@ class Study(StudyParameters, Analysis):
     def _sections(self, state: State) -> list[Section]:
         plan = Plan(self._census(state), _by_task(state.arrays))
         return [section(plan) for section in SECTIONS]
+
+    def _round_tasks(self, state: State) -> tuple[_OpenTask, ...]:
+        """Return all open tasks. A round's steps share them, since planning costs more than a small table's sums."""
+        return tuple(self._open_tasks(state))
 
     def _open_tasks(self, state: State) -> Iterator[_OpenTask]:
         """Yield the tasks of this round. Those that an upload has no room for wait for a later one."""

@@ -1,11 +1,12 @@
 """Read an algorithm's state from a checkpoint, and turn its next state into the data of the next one.
 
 `step_from` prepares an attempt at a round, and `files_of` feeds its commit. Tensors are read and written block by
-block, so a model is never in memory as a whole. Round 0 has no algorithm: its checkpoint is the uploaded initial model.
+block, so a large model is never in memory as a whole. Round 0 has no algorithm: its checkpoint is the uploaded model.
 An algorithm's *arrays*, such as its momentum, are in a second file. A *placement* is a tensor's byte range in a file.
 """
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 import numpy as np
 
@@ -21,9 +22,12 @@ from fedjob_protocol._tables.preparation import preparation_of
 from fedjob_protocol.aggregator_api import STATE_BYTES_KEY, CheckpointInfo, checkpoint_name, state_name
 from fedjob_protocol.algorithms import Algorithm
 
+WHOLE_FILE_BYTES: Final = 256 << 10
+"""A file up to this size is read at once, instead of being opened for each tensor."""
+
 
 def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: CheckpointInfo) -> RoundStep:
-    """Return the step of a round. Only headers are read now.
+    """Return the step of a round. Of large files, only the headers are read now.
 
     Raises:
         OSError: A file cannot be read.
@@ -39,14 +43,17 @@ def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: C
 
 
 def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, Mapping[str, str]]:
-    """Return the tensors of a file, which are read on demand, and its metadata."""
+    """Return the tensors of a file, which are read on demand if it is large, and its metadata."""
     with store.open(name) as file:
         header = file_header(file, size)
+        content = next(read_blocks(file, 0, size, size)) if size <= WHOLE_FILE_BYTES else None
     placements = {placement.spec.name: placement for placement in header.placements}
 
     def read(tensor: str, begin: int, count: int) -> Array:
         dtype = placements[tensor].spec.dtype
         first = header.data_begin + placements[tensor].begin + dtype.bytes * begin
+        if content is not None:
+            return np.frombuffer(content, dtype.numpy, count, first).copy()  # a strategy may change its block
         length = dtype.bytes * count
         with store.open(name) as file:
             (block,) = read_blocks(file, first, first + length, length)

@@ -38,6 +38,7 @@ class RoundLogFile:
         """For each round, the offset in the file after its line."""
         self._newest: RoundRecord | None = None
         """The record that was appended last, which the next commit reads again."""
+        self._surveyed_rows: int | None = None
 
     @property
     def last_round(self) -> int:
@@ -78,6 +79,7 @@ class RoundLogFile:
             file.truncate(ends[-1] if ends else 0)
             self._ends = ends
             self._newest = None
+            self._surveyed_rows = None
             self._disk.sync(file.fileno())
 
     def record(self, round_number: int) -> RoundRecord | None:
@@ -85,6 +87,14 @@ class RoundLogFile:
         if not 0 <= round_number <= self.last_round:
             return None
         return RoundRecord.model_validate_json(self._line(round_number))
+
+    def surveyed_rows(self) -> int | None:
+        """Return the number of rows in the survey of round 0, if any. Call it in the thread that writes."""
+        if self._surveyed_rows is None:  # each commit asks, and the record is long
+            first = self.record(0)
+            if first and first.survey:
+                self._surveyed_rows = sum(site.summary.rows for site in first.survey.sites)
+        return self._surveyed_rows
 
     def records(self, since: int, needs: Callable[[bytes], bool]) -> Iterator[RoundRecord]:
         """Yield the records from round ``since`` on. To save parsing, lines that fail ``needs`` may be left out."""

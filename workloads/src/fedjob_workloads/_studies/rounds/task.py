@@ -19,7 +19,7 @@ DONE: Final = "done"
 
 
 class Task(ABC):
-    """A computation from sums, whose memory is empty at first. The object is created anew for each call."""
+    """A computation from sums, whose memory is empty at first. The object is created anew for each round."""
 
     @abstractmethod
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
