@@ -25,6 +25,8 @@ from bench.trees.table import COLUMNS, generate, write_sites
 
 SITES: Final = 4
 TEST_ROWS: Final = 100_000
+COMMAND_GOALS: Final = {100_000: 1.0, 1_000_000: 0.8}
+"""By the number of rows, the goal for the whole command, as a multiple of XGBoost's federated mode."""
 PLAIN, MASKED, FEDERATED, POOLED = "fedjob", "fedjob, masked", "XGBoost, federated", "XGBoost, pooled"
 Systems = dict[str, Callable[..., Outcome]]
 
@@ -43,7 +45,7 @@ def measure(systems: Systems, rows: int, trees: int, parent: Path | None, repeat
 
 
 def compare(systems: Systems, rows: int, options: argparse.Namespace, smaller: Section | None) -> Section:
-    """Measure one size. The targets are those of the larger one."""
+    """Measure one size, and compare it with a smaller one if there is one."""
     wait_until_idle()
     began, others = time.perf_counter(), Others()
     outcomes = measure(systems, rows, options.trees, options.folder, options.repeats)
@@ -62,16 +64,19 @@ def compare(systems: Systems, rows: int, options: argparse.Namespace, smaller: S
     labels = generate(TEST_ROWS, 0)[1]
     areas = {name: float(roc_auc_score(labels, runs[0].scores)) for name, runs in outcomes.items()}
     lines += [Row(name=f"AUC: {name}", unit="", values=(area,), note=f"{area:.5f}") for name, area in areas.items()]
-    plain, masked = outcomes[PLAIN][0], outcomes[MASKED][0]
-    checks = [
-        Check(name="AUC below the pooled XGBoost", value=areas[POOLED] - areas[PLAIN], unit="", goal=0.01),
-        Check(name="predictions that masks change", value=int(np.sum(plain.scores != masked.scores)), unit="", goal=0),
-    ]
+    checks = []
+    if goal := COMMAND_GOALS.get(rows):
+        checks.append(Check(name="command, of the federated XGBoost", value=ratio(PLAIN, "command"), unit="x", goal=goal))
+    if not options.pairs:
+        changed = int(np.sum(outcomes[PLAIN][0].scores != outcomes[MASKED][0].scores))
+        checks += [
+            Check(name="AUC below the pooled XGBoost", value=areas[POOLED] - areas[PLAIN], unit="", goal=0.01),
+            Check(name="predictions that masks change", value=changed, unit="", goal=0),
+        ]
     if smaller:
         growth = lines[0].median / smaller.rows[0].median
         checks += [
             Check(name="trees, of the federated XGBoost", value=ratio(PLAIN, "trees"), unit="x", goal=1),
-            Check(name="command, of the federated XGBoost", value=ratio(PLAIN, "command"), unit="x", goal=1),
             Check(name="trees: masked, of plain", value=ratio(MASKED, "trees", PLAIN), unit="x", goal=2),
             Check(name="trees, of a tenth of the rows", value=growth, unit="x", goal=10),
         ]
@@ -95,6 +100,7 @@ def main() -> None:
     )
     parser.add_argument("--trees", type=int, default=100, help="[default: %(default)s]")
     parser.add_argument("--repeats", type=int, default=3, help="runs of each system [default: %(default)s]")
+    parser.add_argument("--pairs", action="store_true", help="run only fedjob and the federated XGBoost, with all rows")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write every value to this file")
     parser.add_argument("--folder", type=Path, metavar="DIR", help="folder for files and runs [default: temporary]")
     parser.add_argument(
@@ -115,7 +121,10 @@ def main() -> None:
     machine = describe() | {"xgboost": f"{XGBOOST_VERSION} with {matrix}, the faster in a trial"}
     print(", ".join(f"{name} {value}" for name, value in machine.items()), flush=True)
     measure({PLAIN: systems[PLAIN]}, 1000, 2, options.folder)  # compiles the kernels
-    smaller = compare(systems, options.rows // 10, options, None)
-    larger = compare(systems, options.rows, options, smaller)
+    if options.pairs:
+        sections = [compare({name: systems[name] for name in (PLAIN, FEDERATED)}, options.rows, options, None)]
+    else:
+        smaller = compare(systems, options.rows // 10, options, None)
+        sections = [smaller, compare(systems, options.rows, options, smaller)]
     if options.json:
-        write_json(options.json, machine, [smaller, larger])
+        write_json(options.json, machine, sections)
