@@ -66,7 +66,9 @@ def compare(systems: Systems, rows: int, options: argparse.Namespace, smaller: S
     lines += [Row(name=f"AUC: {name}", unit="", values=(area,), note=f"{area:.5f}") for name, area in areas.items()]
     checks = []
     if goal := COMMAND_GOALS.get(rows):
-        checks.append(Check(name="command, of the federated XGBoost", value=ratio(PLAIN, "command"), unit="x", goal=goal))
+        checks.append(
+            Check(name="command, of the federated XGBoost", value=ratio(PLAIN, "command"), unit="x", goal=goal)
+        )
     if not options.pairs:
         changed = int(np.sum(outcomes[PLAIN][0].scores != outcomes[MASKED][0].scores))
         checks += [

@@ -46,6 +46,8 @@ class TreeRules(WorkloadRules):
 
     preloaded_modules = (
         "fedjob_workloads._trees.boosting.preloaded",
+        "fedjob_workloads._trees.algorithm",
+        "fedjob_workloads._trees.trainer",
         "fedjob_client._datasets.reading.formats",
         "pandas",  # if it is installed, pyarrow imports it when it converts a column
     )
