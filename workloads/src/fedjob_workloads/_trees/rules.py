@@ -48,8 +48,7 @@ class TreeRules(WorkloadRules):
         "fedjob_workloads._trees.boosting.preloaded",
         "fedjob_workloads._trees.algorithm",
         "fedjob_workloads._trees.trainer",
-        "fedjob_client._datasets.reading.formats",
-        "pandas",  # if it is installed, pyarrow imports it when it converts a column
+        "fedjob_client._datasets.reading.preloaded",
     )
 
     @override
