@@ -49,6 +49,11 @@ PRELOADED = (
     "uvicorn.loops.auto",
     "httptools",
     "rich.console",
+    "jinja2",
+    "urllib3",
+    "fedjob._cli.checks",
+    "fedjob._engine.federation",
+    "fedjob._page.data",
     "tests.support.faults.armed",
 )
 READ_ON_IMPORT = ("PYTHON", "NUMBA_", "OMP_", "OPENBLAS_", "MKL_", "NPY_", "LD_", "LC_", "LANG", "TZ", "SSL_")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeAlias, TypedDict
 
 from fedjob._cluster.client import Cluster
-from fedjob._engine.execution import Plan
+from fedjob._engine.plan import Plan
 from fedjob._engine.security import Security, parse_address
 from fedjob._errors import UsageError
 from fedjob._local.code import Code

@@ -12,7 +12,6 @@ import copy
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self, Unpack, cast
 
@@ -22,16 +21,9 @@ from typing_extensions import override
 from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, patterns_of, plan_of
 from fedjob._api.display import bullets, folded, heading
 from fedjob._api.records import Records
-from fedjob._api.run import Run, launch
+from fedjob._api.run import Run, launch, start_of
 from fedjob._api.trainers import locate, locate_strategy
-from fedjob._cluster.submission import SubmitOptions
-from fedjob._engine.execution import start_job
-from fedjob._engine.hosting import hosting_here
-from fedjob._errors import FedjobError, UsageError, file_errors
-from fedjob._federation.checks import CatalogueComparison, check_offers
-from fedjob._federation.folder import NO_HUB
-from fedjob._federation.hub import find_hub
-from fedjob._federation.submission import submit_job
+from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location, without_slash
 from fedjob._manifest.baseline import with_baseline
@@ -39,17 +31,17 @@ from fedjob._manifest.checks import check_here, home_of, own_modules
 from fedjob._manifest.draft import draft_examples, draft_tables
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
-from fedjob._manifest.privacy_warnings import privacy_warnings
 from fedjob._manifest.reading import check_document, job_document, read_document
 from fedjob._manifest.rehearsal import rehearse
 from fedjob._manifest.request import Draft, ExamplesRequest, TablesRequest
-from fedjob._manifest.traits import probed, with_traits
-from fedjob._manifest.trial import run_trial, validated
+from fedjob._manifest.traits import with_traits
+from fedjob._manifest.trial import run_trial
 from fedjob._manifest.workload import drafting_of
 from fedjob._manifest.writing import manifest_text
-from fedjob._observer import inform, warn
+from fedjob._observer import warn
 from fedjob._results.partition import class_count, count_readable, draw, padded
-from fedjob._results.privacy_forecast import Forecast, forecast, tell
+from fedjob._results.privacy_forecast import Forecast, forecast
+from fedjob._results.review import review
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
 from fedjob_operator._api.problems import Problem, field_names
@@ -58,11 +50,9 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
 from fedjob_protocol._registry.builtin import DATA_SETS
-from fedjob_protocol._registry.references import traits_line
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
 
-UNCHECKED_CATALOGUE: Final = "the catalogue was not checked"
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
 
 
@@ -442,30 +432,9 @@ class Job:
         warns of known privacy leaks. A job for a federation is checked against the federation's catalogue; pass
         `ClusterArguments` if the federation is on a cluster.
         """
-        job, problems = probed(self._job, self._code, self.folder)  # adds the algorithm's traits
-        with self._code.import_path() as path:
-            problems += validated(job, self.folder, path)
-        try:
-            job = self._with_sites(job, where)
-        except FedjobError as error:
-            if error.reason != NO_HUB:
-                raise
-            problems.append(Problem("spec.clientGroups", f"{UNCHECKED_CATALOGUE}: {error.message}"))
-        if job.spec.strategy.traits and not self.spec.strategy.traits:  # found, but not written in the manifest
-            inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
-        if budget := self.budget():
-            tell(budget)
-        for line in privacy_warnings(job.spec):
-            warn(f"warning: {line}")
+        cluster = cluster_of(where) if where and federation_of(self.spec) else None
+        problems, _ = review(self._job, self._code, self.folder, cluster)
         return problems
-
-    def _with_sites(self, job: FederatedJob, where: ClusterArguments) -> FederatedJob:
-        """Compare a federation's job with the catalogue, and return it with its sites."""
-        if (name := federation_of(job.spec)) is None:
-            return job
-        offers = find_hub(name, cluster_of(where) if where else None, self.folder).offers()
-        check_offers(job, offers, self._code)
-        return CatalogueComparison(job, offers).job
 
     def budget(self) -> Forecast | None:
         """Return the epsilon that all rounds would spend, and the noise needed to stay within `maxEpsilon`.
@@ -476,6 +445,8 @@ class Job:
 
     def try_client(self, client: int = 0) -> dict[str, Any]:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return the results."""
+        from fedjob._engine.hosting import hosting_here  # noqa: PLC0415 - imports much of the engine
+
         job = self._checked_here()
         with self._code.import_path() as path:
             return run_trial(job, client, self.folder, path, hosting_here(job, path, self.folder))
@@ -527,7 +498,7 @@ class Job:
             **options: See `RunArguments`.
         """
         plan = plan_of(self.folder, self._code, dir, options, resume=resume)
-        return launch(partial(start_job, self._job), plan, options, wait=wait, on_round=on_round)
+        return launch(start_of(self._job), plan, options, wait=wait, on_round=on_round)
 
     def submit(
         self,
@@ -549,6 +520,9 @@ class Job:
             replace: Delete a job of the same name first.
             **where: See `ClusterArguments`.
         """
+        from fedjob._cluster.submission import SubmitOptions  # noqa: PLC0415 - only for a cluster
+        from fedjob._federation.submission import submit_job  # noqa: PLC0415 - only for a cluster
+
         options = SubmitOptions(code=code, include=patterns_of(include), image=image, replace=replace)
         cluster = cluster_of(where)
         submit_job(cluster, self._job, self._code, options)

@@ -9,23 +9,22 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias, Unpack
+from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, Unpack
 
 from typing_extensions import override
 
 from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, plan_of
-from fedjob._api.display import run_view, running_cell
+from fedjob._api.display import running_cell
 from fedjob._api.model import Model
 from fedjob._api.predictions import input_file, prediction_rows
 from fedjob._api.records import Records, round_row
 from fedjob._api.report import Report
+from fedjob._api.run_view import run_view
 from fedjob._api.waiting import History, wait_for
 from fedjob._cluster.code.config_map import FILES_ANNOTATION
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.logs import followed_logs, pod_logs
-from fedjob._cluster.submission import resume_job
-from fedjob._engine.execution import Plan, start_job
-from fedjob._engine.runner import Runner
+from fedjob._engine.plan import Plan
 from fedjob._errors import FedjobError, JobFailedError, UsageError
 from fedjob._federation.runs import delete_run, withdraw
 from fedjob._flower.stages import stage_of
@@ -48,12 +47,17 @@ from fedjob_operator._api.resolve import rounds_text
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import dump
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._report.privacy import Privacy, privacy_of
+from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.wire import printable_lines
 
+if TYPE_CHECKING:
+    from fedjob._engine.runner import Runner
+
 ROLES: Final = ("client", "aggregator", "evaluator", "server")
-Start: TypeAlias = Callable[[Plan], Runner]
+Start: TypeAlias = Callable[[Plan], "Runner"]
 
 
 class Logs(str):
@@ -320,6 +324,8 @@ class Run:
         if isinstance(source, ClusterJob):
             if options:
                 raise UsageError(f"{', '.join(options)} can only be used for runs on this machine")
+            from fedjob._cluster.submission import resume_job  # noqa: PLC0415 - only for a cluster
+
             self._source = source_of(resume_job(source, overrides)["metadata"]["name"], source.cluster)
             return self.wait() if wait else self
         if overrides or not source.is_running():
@@ -384,6 +390,14 @@ def _model_input(model: Model | StrPath | None) -> bytes | Path | None:
     return model._data if isinstance(model, Model) else local_path(model)
 
 
+def start_of(job: FederatedJob) -> Start:
+    """Return a function that starts a job on this machine."""
+    with collector_paused():
+        from fedjob._engine.execution import start_job  # noqa: PLC0415 - slow, and only a running job needs it
+
+    return partial(start_job, job)
+
+
 def launch(start: Start, plan: Plan, options: RunArguments, *, wait: bool, on_round: OnRound | None) -> Run:
     """Start a run on this machine."""
     if on_round and not wait:
@@ -400,7 +414,7 @@ def _restart(folder: RunFolder, overrides: Sequence[str]) -> Start:
     if needs_server_app:
         remedy = f"fedjob.FlowerApp(…).run({str(folder.path)!r}, resume=True), with its settings"
         raise UsageError(f"{folder.path} needs the ServerApp of its Flower app; resume it with {remedy}")
-    return partial(start_job, check_document(dump(job), overrides))
+    return start_of(check_document(dump(job), overrides))
 
 
 def _stored_plan(folder: RunFolder) -> Plan:
@@ -408,4 +422,4 @@ def _stored_plan(folder: RunFolder) -> Plan:
     if not home.is_dir():
         remedy = f"job.run({str(folder.path)!r}, resume=True)"
         raise UsageError(f"{folder.path} was started in {home}, which does not exist; resume it with {remedy}")
-    return plan_of(home, Code.of_run(folder), folder.path, arguments={}, resume=True)
+    return plan_of(home, folder.code(), folder.path, arguments={}, resume=True)

@@ -8,13 +8,13 @@ import math
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext, suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from fedjob._api.arguments import OnRound
-from fedjob._api.display import live_output, run_view
+from fedjob._api.display import live_output
 from fedjob._api.records import round_row
+from fedjob._api.run_view import run_view
 from fedjob._cluster.job import ClusterJob
-from fedjob._engine.runner import Runner
 from fedjob._errors import FedjobError, JobStoppedError, WaitTimeoutError
 from fedjob._local.folder import RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
@@ -27,11 +27,14 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_protocol.aggregator_api import RoundRecord
 
+if TYPE_CHECKING:
+    from fedjob._engine.runner import Runner
+
 LOOK_SECONDS: Final = 0.25
 """Interval at which a run of this process is read, and shortest one at which a notebook is updated."""
 
 
-def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_round: OnRound | None) -> None:
+def wait_for(source: Source, runner: "Runner | None", timeout: float | None, on_round: OnRound | None) -> None:
     """Return once a job is complete; see `Run.wait`."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
     history = History(source, on_round)
@@ -68,7 +71,7 @@ def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_ro
     check_outcome(source, job)
 
 
-def _is_over(source: Source, runner: Runner | None, job: FederatedJob) -> bool:
+def _is_over(source: Source, runner: "Runner | None", job: FederatedJob) -> bool:
     if runner:
         return runner.has_ended()
     return _has_stopped(job) or not source.is_running()
@@ -86,7 +89,7 @@ def check_outcome(source: Source, job: FederatedJob) -> None:
         warn(line)
 
 
-def _polled_versions(source: Source, runner: Runner, deadline: float) -> Iterator[FederatedJob]:
+def _polled_versions(source: Source, runner: "Runner", deadline: float) -> Iterator[FederatedJob]:
     while True:
         has_ended = runner.has_ended(min(LOOK_SECONDS, deadline - time.monotonic()))
         yield source.load()

@@ -12,7 +12,8 @@ from fedjob._cli.output import answer
 from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.submission import SubmitOptions
-from fedjob._engine.execution import Plan, checked
+from fedjob._engine.execution import checked
+from fedjob._engine.plan import Plan
 from fedjob._engine.submitted import check_federation, hand_over
 from fedjob._errors import UsageError
 from fedjob._local.code import Code

@@ -11,7 +11,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._cli.init_tables import int_or_text, job_name, write_for_federation
+from fedjob._cli.init_federation import write_for_federation
+from fedjob._cli.init_tables import int_or_text, job_name
 from fedjob._cli.new_manifest import check_new_manifest, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster

@@ -11,25 +11,24 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob._cli.federation import cluster_options
 from fedjob._cli.new_manifest import check_new_manifest, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cli.recode_hints import with_recode_hints
-from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
-from fedjob._federation.draft import draft_for
-from fedjob._federation.hub import running_hub
 from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.draft import draft_tables
-from fedjob._manifest.request import FederationDraft, TablesRequest
+from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.site_names import site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
+
+if TYPE_CHECKING:
+    from fedjob._cluster.client import Cluster
 
 _STUDY_OPTIONS: Final = ("formula", "subset", "by", "robust", "site_estimates", "time_grid")
 _DATA_OPTIONS: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical", "group")
@@ -48,7 +47,9 @@ _RECODE: Final = re.compile(r"(?:(?P<site>[^:={]*):)?(?P<column>.+?)=\s*(?P<rule
 """The value of ``--recode``: ``[SITE:]COLUMN={RULES}``."""
 
 
-def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None, *, force: bool = False) -> None:
+def init_tables(
+    file: Path, options: Mapping[str, Any], cluster: "Cluster | None" = None, *, force: bool = False
+) -> None:
     """Write the manifest of a study, given the options of the command.
 
     Raises:
@@ -90,8 +91,12 @@ def job_name(file: Path) -> str | None:
 
 
 def _from_catalogue(
-    file: Path, request: TablesRequest, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool
+    file: Path, request: TablesRequest, options: Mapping[str, Any], cluster: "Cluster | None", *, force: bool
 ) -> None:
+    from fedjob._cli.init_federation import write_for_federation  # noqa: PLC0415 - only for a federation
+    from fedjob._federation.draft import draft_for  # noqa: PLC0415 - only for a federation
+    from fedjob._federation.hub import running_hub  # noqa: PLC0415 - only for a federation
+
     name = options["federation"]
     if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names
         request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
@@ -99,23 +104,6 @@ def _from_catalogue(
     with _errors_with_remedy(file):
         draft = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
     write_for_federation(file, draft, name, cluster, local_baseline=options.get("local_baseline"), force=force)
-
-
-def write_for_federation(
-    file: Path, draft: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None, force: bool
-) -> None:
-    """Write a manifest that was drafted from the catalogue of a federation."""
-    document = with_baseline(draft.document, is_wanted=local_baseline)
-    lines = [*(f"note: {line}" for line in draft.notes), *(f"warning: {line}" for line in draft.warnings)]
-    title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
-    comments = [title, *lines, *baseline_comment(document)]
-    write_manifest(file, manifest_text(document, above=comments, below=[]), force=force)
-    answer(
-        {"files": [str(file)], "notes": draft.notes, "warnings": draft.warnings},
-        *lines,
-        f"wrote {file}",
-        f"run it with: fedjob {'submit' if cluster else 'run'} {shlex.quote(str(file))}{cluster_options(cluster)}",
-    )
 
 
 @contextmanager

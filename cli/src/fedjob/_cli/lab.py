@@ -9,7 +9,8 @@ from pathlib import Path
 
 from fedjob._cli.output import answer
 from fedjob._errors import ProgramError, UsageError
-from fedjob._local.processes import HOST, Program
+from fedjob._local.processes import HOST
+from fedjob._local.programs import Program
 from fedjob_protocol._runtime.process import CannotListenError, listen
 from fedjob_protocol._runtime.system import STOP_SIGNALS
 

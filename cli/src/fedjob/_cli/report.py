@@ -1,33 +1,21 @@
-"""The commands `fedjob survey`, which describes the sites' data before a job, and `fedjob report`."""
+"""``fedjob report``: write the report of a complete job."""
 
+import os
 import re
 import sys
+from contextlib import suppress
 from pathlib import Path
 
-from fedjob._api.job import Job
-from fedjob._api.run import Run
-from fedjob._cli.output import answer, say
+from fedjob._api.report import Report
+from fedjob._cli.output import say
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_FAILED, FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._local.locations import Location
+from fedjob._results.report import read_report
 from fedjob._results.source import results_of
-from fedjob._results.survey import contents, data_set_of, findings
-
-
-def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
-    """Print what the tables of a job have, and where they differ; return the exit code."""
-    job = Job.from_yaml(file, *overrides)
-    try:
-        survey = job.survey().details
-    except FedjobError as error:
-        answer({"sites": [], "notes": [], "warnings": [], "errors": [error.message]})
-        raise
-    verdict = (
-        "the job would fail before round 1" if survey.errors else f"the {data_set_of(survey) or 'tables'} can be used"
-    )
-    answer(survey, *contents(survey), *findings(survey), verdict)
-    return EXIT_FAILED if survey.errors else 0
+from fedjob_operator._report.template_cache import TemplateCache
+from fedjob_operator._report.templating import use_cache
+from fedjob_protocol._runtime.user import compiled_code_folder
 
 
 def write_report(
@@ -36,9 +24,11 @@ def write_report(
     """Write the report of a job: HTML to a file; JSON and CSV to standard output, unless there is a ``file``."""
     kind = kind or _default_format(file)
     source = results_of(target, cluster)
-    report = Run(source).report()
+    report = Report(read_report(source))
     if isinstance(source, RunFolder) and (later := _later_run(Path(target))):
         say(f"note: this is the report of {target}; there is a later run in {later}", stream=sys.stderr)
+    with suppress(OSError):  # no folder is writable
+        use_cache(TemplateCache(compiled_code_folder(os.environ, "jinja")))
     drawn = [] if figures is None else report.save_figures(figures)
     if file is None and kind != "html":
         say(report.to_text(kind))

@@ -16,16 +16,15 @@ from pathlib import Path
 from typing_extensions import override
 
 from fedjob._cli.output import EXIT_INTERRUPTED, answer, say
-from fedjob._cli.page import open_browser
 from fedjob._cli.progress import Display
 from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cli.summary import program_name, summary
 from fedjob._cli.terminal import Terminal
-from fedjob._engine.execution import Plan, start_job
+from fedjob._engine.execution import start_job
+from fedjob._engine.plan import Plan
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import Security
 from fedjob._errors import EXIT_FAILED, JobStoppedError, UsageError
-from fedjob._flower.app import AppOptions, start_app
 from fedjob._flower.overrides import clients_in
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
@@ -35,7 +34,7 @@ from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import check_document, load_manifest
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import observed_by
-from fedjob_operator._adapters.local import leader_folder
+from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import can_resume
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -102,6 +101,8 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
     )
     is_flower_app = file.is_dir()
     if is_flower_app:
+        from fedjob._flower.app import AppOptions, start_app  # noqa: PLC0415 - only for a Flower app
+
         app = AppOptions(
             folder=file,
             overrides=options.overrides,
@@ -136,6 +137,8 @@ class _RunTerminal(Terminal):
         url = folder.page_file.read_text(encoding="ascii")
         say(f"page: {url}")
         if self._options.opens_page:
+            from fedjob._cli.page import open_browser  # noqa: PLC0415 - only for a browser
+
             open_browser(url)
         with closing(Display(has_bar=not has_server_app)) as display:  # the app's output would break the bar
             yield display.update

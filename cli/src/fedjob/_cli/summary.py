@@ -13,7 +13,8 @@ from fedjob._results.loading import loading_lines
 from fedjob._results.models import best_round
 from fedjob._results.report import read_report
 from fedjob._results.workload import export_of
-from fedjob_operator._adapters.local import leader_folder, trainer_libraries
+from fedjob_operator._adapters.local import trainer_libraries
+from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob

@@ -14,7 +14,6 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, urlencode
 
-import urllib3
 from pydantic import ValidationError
 from typing_extensions import override
 
@@ -30,6 +29,8 @@ from fedjob_operator._api.v1alpha1 import (
 from fedjob_protocol._codes.routes import __version__
 
 if TYPE_CHECKING:
+    from urllib3 import BaseHTTPResponse
+
     from fedjob._cluster.login import Login
 
 UNREACHABLE: Final = "Unreachable"
@@ -137,8 +138,9 @@ class Cluster:
         headers: Mapping[str, str] | None = None,
         *,
         seconds: float | None = ANSWER_SECONDS,
-    ) -> Iterator[urllib3.BaseHTTPResponse]:
+    ) -> Iterator["BaseHTTPResponse"]:
         """Yield a successful answer before its body is read; ``seconds`` is the longest wait for its next bytes."""
+        import urllib3  # noqa: PLC0415 - slow, and local runs do not need it
 
         def send() -> urllib3.BaseHTTPResponse:
             return self._login.send(

@@ -14,7 +14,6 @@ from datetime import timedelta
 from typing import Any, Final
 from urllib.parse import urlencode
 
-import urllib3
 from pydantic import ValidationError
 from typing_extensions import override
 
@@ -284,6 +283,8 @@ class ClusterJob:
         all_headers = {"Accept-Encoding": "identity", **(headers or {})}
         data = None
         if files:
+            import urllib3  # noqa: PLC0415 - slow, and local runs do not need it
+
             data, all_headers["Content-Type"] = urllib3.encode_multipart_formdata(
                 [("file", item) for item in files.items()]
             )

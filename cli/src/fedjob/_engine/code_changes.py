@@ -4,11 +4,10 @@ A new run records a digest of the user's Python files in an annotation, and ``--
 """
 
 import hashlib
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
-from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._manifest.checks import own_modules
@@ -28,11 +27,17 @@ def with_code_digest(job: FederatedJob, code: Code, frozen: Collection[str] = ()
     modules = own_modules(job)
     annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
     with suppress(UsageError, OSError):  # without a digest, only the warning is lost
-        files = Selection(code, modules).files if modules else {}
+        files = _files(code, modules) if modules else {}
         sources = [files[name] for name in sorted(files) if name.endswith(".py") and name not in frozen]
         if sources:
             annotations[DIGEST_ANNOTATION] = hashlib.sha256(b"\0".join(sources)).hexdigest()
     return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
+
+
+def _files(code: Code, modules: list[str]) -> Mapping[str, bytes]:
+    from fedjob._cluster.code.selection import Selection  # noqa: PLC0415 - slow, and built-in models have no code
+
+    return Selection(code, modules).files
 
 
 def warn_of_changes(stored: FederatedJob, wanted: FederatedJob) -> None:

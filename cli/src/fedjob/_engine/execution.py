@@ -9,26 +9,24 @@ algorithm say what it needs, and are found by importing it. *Trackers* write met
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from itertools import count
-from pathlib import Path
 from typing import Final
 
 from fedjob._engine.code_changes import warn_of_changes, with_code_digest
-from fedjob._engine.federation import HubLink, kept_link, new_link
 from fedjob._engine.listening import algorithm_hints, join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
+from fedjob._engine.plan import Plan
 from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed, with_certificate
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import UsageError, file_errors
-from fedjob._federation.folder import find_folder
-from fedjob._local.code import MODULES_FOLDER, Code
+from fedjob._local.code import MODULES_FOLDER
 from fedjob._local.downloads import fetch_missing
-from fedjob._local.folder import RUNS, RunFolder, choose
+from fedjob._local.folder import RunFolder, choose
 from fedjob._manifest.checks import check_here, flower_notes
 from fedjob._manifest.flower import FLOWER_TRAINER, left_out
 from fedjob._manifest.traits import with_traits
@@ -48,32 +46,6 @@ MAX_CLAIMS: Final = 100
 """Attempts to get a new folder while other runs of the job start."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
-    """Options of a run. The command line and the API make one."""
-
-    home: Path
-    """Start of relative data paths, and working folder of the programs; absolute."""
-    code: Code
-    folder: Path | None = None
-    """Folder of the run. Default: a new one below `runs`."""
-    runs: Path = RUNS
-    resume: bool = False
-    events: Path | None = None
-    """Parent folder of TensorBoard event files."""
-    mlflow: str | None = None
-    listen: tuple[str, int] | None = None
-    """Address of the aggregator. Default: a free port of 127.0.0.1."""
-    environment: Mapping[str, str]
-    """The environment of the clients and aggregators."""
-    include: tuple[str, ...] = ()
-    """Patterns of further files for the sites of a federation."""
-    sends_code: bool | None = None
-    """Whether a federation's sites get the user's classes. Default: unless they all have them."""
-    link: HubLink | None = None
-    """The link to the hub of the job's federation; `checked` adds it."""
-
-
 def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
     """Check a job, download its data, and start it."""
     job, plan = checked(job, plan)
@@ -90,6 +62,9 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
     if plan.include and not federation:
         raise UsageError(f"{option('--include')} adds files for the sites of a federation, but the job has none")
     if federation and plan.resume:
+        from fedjob._engine.federation import kept_link  # noqa: PLC0415 - only for a federation
+        from fedjob._federation.folder import find_folder  # noqa: PLC0415 - only for a federation
+
         run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
         link = kept_link(run, find_folder(federation, plan.home))
         job = _with_kept_traits(job, run.load())
@@ -99,6 +74,8 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
         job = with_traits(job, plan.code, plan.home)
     check_here(job, plan.home)
     if federation and not plan.resume:
+        from fedjob._engine.federation import new_link  # noqa: PLC0415 - only for a federation
+
         link = new_link(job, plan.home, plan.code, plan.include, sends_code=plan.sends_code)
     fetch_missing(job)
     return job, replace(plan, link=link)

@@ -11,7 +11,7 @@ from typing import NoReturn
 from fedjob._errors import FedjobError, ProgramError
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import request
-from fedjob._local.processes import last_line
+from fedjob._local.programs import last_line
 from fedjob._observer import warn
 from fedjob_operator._adapters.local import LocalPods
 from fedjob_operator._api.v1alpha1 import FederatedJob

@@ -8,11 +8,10 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import aiohttp
 
-from fedjob._engine.federation import HubLink
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RUNS, RunFolder
 from fedjob_operator._adapters.http import HttpPrograms
@@ -23,6 +22,9 @@ from fedjob_operator._core.state.observed import Direction, Observed
 from fedjob_operator._reconcile import OnChange, Reconciler
 from fedjob_protocol._runtime.concurrency import background
 from fedjob_protocol._runtime.process import utc_now
+
+if TYPE_CHECKING:
+    from fedjob._engine.federation import HubLink
 
 
 class Directing(Protocol):
@@ -52,7 +54,7 @@ async def execute(
     stopped: asyncio.Event | None = None,
     director: Directing | None = None,
     runs: Path = RUNS,
-    link: HubLink | None = None,
+    link: "HubLink | None" = None,
 ) -> FederatedJob:
     """Run the job in a folder until it is finished, and stop its processes.
 

@@ -45,10 +45,11 @@ from fedjob._engine.sessions import (
 from fedjob._errors import FedjobError, ManifestError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import request
-from fedjob._local.processes import start_predictor
+from fedjob._local.programs import start_predictor
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform, observer, warn
-from fedjob_operator._adapters.local import LocalPods, LocalSettings, leader_folder
+from fedjob_operator._adapters.local import LocalPods, LocalSettings
+from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import min_clients, num_clients
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob

@@ -14,13 +14,13 @@ from pathlib import Path
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob._engine.execution import Plan, checked, create_run, run_job
+from fedjob._engine.execution import checked, create_run, run_job
 from fedjob._engine.federation import kept_link
+from fedjob._engine.plan import Plan
 from fedjob._engine.runner import Runner
 from fedjob._errors import FedjobError, JobStoppedError, ProgramError, UsageError, file_errors
 from fedjob._federation.folder import FederationFolder
 from fedjob._federation.hub import POLL_SECONDS, START_SECONDS
-from fedjob._local.code import Code
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._observer import Observer, inform, observed_by, observer, warn
 from fedjob_operator._api.resolve import federation_of
@@ -167,7 +167,7 @@ class SubmittedJobs:
             raise JobStoppedError("another process has taken over the submitted run")
         plan = Plan(
             home=Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION]),
-            code=Code.of_run(run),
+            code=run.code(),
             folder=run.path,
             runs=run.path.parent,
             resume=True,

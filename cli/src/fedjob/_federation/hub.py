@@ -10,7 +10,6 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-import urllib3
 from pydantic import BaseModel, ValidationError
 
 from fedjob._cluster.client import Cluster
@@ -58,6 +57,8 @@ class LocalHub:
 
     def request(self, method: str, path: str, body: bytes | None, /) -> bytes:
         """Return the body of a successful answer."""
+        import urllib3  # noqa: PLC0415 - slow, and only federations need it
+
         access = self._folder.access()
         headers = {TOKEN_HEADER: access.token, PROTOCOL_HEADER: str(PROTOCOL_VERSION)}
         headers |= {"Content-Type": "application/json", "Connection": "close"}

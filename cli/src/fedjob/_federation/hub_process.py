@@ -18,7 +18,7 @@ from pydantic import AfterValidator, ValidationError
 
 from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, UsageError, file_errors
 from fedjob._federation.folder import FederationFolder, candidates, find_folder
-from fedjob._local.processes import Program, last_line
+from fedjob._local.programs import Program, last_line
 from fedjob._observer import inform, warn
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._runtime.system import IS_UNIX

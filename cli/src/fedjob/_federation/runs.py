@@ -9,7 +9,6 @@ from pathlib import Path
 
 from fedjob._errors import FedjobError, file_errors
 from fedjob._federation.folder import FederationFolder, find_folder
-from fedjob._federation.hub import LocalHub
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._observer import warn
 from fedjob_operator._api.resolve import federation_of
@@ -30,6 +29,8 @@ def delete_run(run: RunFolder) -> None:
     """Delete a run. Its sites stop waiting for an unfinished job, but still get the results of a finished one."""
     run.check_deletable()
     if federation := _federation(run):
+        from fedjob._federation.hub import LocalHub  # noqa: PLC0415 - only for a federation
+
         withdraw(run)
         job = run.load()
         try:

@@ -14,9 +14,10 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
-from fedjob._engine.execution import Plan, announce, caution, run_job, start_job, supervise
+from fedjob._engine.execution import announce, caution, run_job, start_job, supervise
 from fedjob._engine.listening import open_listening
 from fedjob._engine.packing import packed, packed_like
+from fedjob._engine.plan import Plan
 from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed
 from fedjob._engine.runner import Runner

@@ -8,7 +8,8 @@ from typing import Final
 
 from fedjob._errors import file_errors
 from fedjob._local.folder import RunFolder
-from fedjob_operator._adapters.local import JobFile, aggregator_folders
+from fedjob_operator._adapters.local import JobFile
+from fedjob_operator._adapters.run_folder import aggregator_folders
 from fedjob_operator._api.v1alpha1 import FederatedJob
 
 SHARED: Final = "flower"

@@ -6,10 +6,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Self
+from typing import Final
 
 from fedjob._errors import file_errors
-from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 
 CODE_FOLDER_ANNOTATION: Final = "fedjob.dev/code-folder"
 """The annotation in which a job on this machine records `Code.folder`."""
@@ -27,15 +26,6 @@ class Code:
     """Source of the modules that were made from notebook cells, by file name."""
     goes_to_sites: bool = False
     """True if a submission also sends it to the sites of the job's federation."""
-
-    @classmethod
-    def of_run(cls, run: RunFolder, folder: Path | None = None) -> Self:
-        """Return the code that a run was started with; ``folder`` replaces the recorded one."""
-        annotations = run.load().metadata.annotations
-        recorded = annotations.get(CODE_FOLDER_ANNOTATION) or annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")
-        with file_errors(run.path):
-            modules = {file.name: file.read_text(encoding="utf-8") for file in run.path.glob(f"{MODULES_FOLDER}/*.py")}
-        return cls((folder or Path(recorded)).resolve(), modules)
 
     def write(self, folder: Path) -> str:
         """Write the modules to a folder, and return the import path of all the code."""

@@ -21,9 +21,10 @@ from filelock import FileLock, Timeout
 from pydantic import BaseModel, ValidationError
 
 from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, ResultError, UsageError, file_errors
+from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER, Code
 from fedjob._local.http import call
 from fedjob._observer import option
-from fedjob_operator._adapters.local import JOB_FILE, JobFile, leader_folder
+from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, read_job
 from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._runtime.system import retry_while_busy
@@ -214,7 +215,7 @@ class RunFolder:
         if not self._has_known_format:
             self.check_format()
         try:
-            return JobFile(self.job_file).load()
+            return read_job(self.job_file)
         except (FileNotFoundError, NotADirectoryError):
             message = f"has no run; use the folder of a run, or the name of a job with {option('--namespace')}"
             # Sorting by length puts session-10 after session-9.
@@ -229,6 +230,14 @@ class RunFolder:
         except (OSError, RecursionError, ValueError) as error:
             reason = str(error).splitlines()[0]
             raise UsageError(f"{self.job_file} cannot be read: {reason}") from error
+
+    def code(self) -> Code:
+        """Return the user's code that the run was started with."""
+        annotations = self.load().metadata.annotations
+        recorded = annotations.get(CODE_FOLDER_ANNOTATION) or annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")
+        with file_errors(self.path):
+            modules = {file.name: file.read_text(encoding="utf-8") for file in self.path.glob(f"{MODULES_FOLDER}/*.py")}
+        return Code(Path(recorded).resolve(), modules)
 
     def rounds(self, job: FederatedJob, since: int = 0, limit: int | None = None) -> list[RoundRecord]:
         """Read the round log, from a round on: all complete lines, or at most ``limit``.

@@ -1,6 +1,5 @@
 """Send single HTTP requests to fedjob's own processes on this machine, such as an aggregator or a model server."""
 
-import asyncio
 import json
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -86,6 +85,8 @@ def error_detail(raw: bytes, status: int) -> str:
 
 def call(url: str, program: str, **options: Any) -> bytes:
     """Send a `request` and wait for it, also if this thread runs an event loop."""
+    import asyncio  # noqa: PLC0415 - like aiohttp
+
     pool = ThreadPoolExecutor(1)
     try:
         return pool.submit(asyncio.run, request(url, program, **options)).result()

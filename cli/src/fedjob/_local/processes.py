@@ -1,33 +1,34 @@
 """Start fedjob's other programs as child processes, since this package never imports a client or an aggregator.
 
-`run_module` runs a task to its end, such as reading tables. A `Program` is a server that runs until it is closed. Each
-child watches a *lifeline* to its parent and ends with it, because a killed parent could not stop its children.
+`run_module` runs a task to its end, such as reading tables. Each child watches a *lifeline* to its parent and ends with
+it, because a killed parent could not stop its children.
+
+This module imports little, so that a command can use `started_early` before its own slow imports.
 """
 
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-
-from pydantic import ValidationError
 
 from fedjob._errors import ProgramError
 from fedjob._observer import observer
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
-from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
-from fedjob_protocol._runtime.long_variables import as_variables
-from fedjob_protocol._runtime.process import Announcement
-from fedjob_protocol._runtime.system import DETACHED, IS_UNIX, UTF8_STREAMS
+from fedjob_protocol._runtime.system import IS_UNIX, UTF8_STREAMS
 from fedjob_protocol._runtime.user import user_variables
-from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 
 HOST = "127.0.0.1"
 STOP_SECONDS = 3.0
 TASK_SECONDS = 600.0
 BASE_SECONDS = 6 * 3600.0
 """Time limit of a task that may download a pretrained model, the *base* of fine-tuning."""
+SURVEY = "fedjob_client._checks.survey_program"
+"""The module that reads the files of all sites, for a draft or for ``fedjob survey``."""
+
+_waiting: dict[tuple[Path | str, ...], subprocess.Popen[str]] = {}
+"""The processes of `started_early` that have no input yet, by their folder and command."""
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
@@ -58,95 +59,49 @@ def run_module(
     """
     command = module_command(module, *arguments)
     seconds = seconds or TASK_SECONDS
-    try:
-        with observer().waiting(task):
-            process = subprocess.run(  # noqa: S603 - our own program
-                command,
-                cwd=folder,
-                input=text,
-                capture_output=True,
-                env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ), **UTF8_STREAMS},
-                encoding="utf-8",
-                errors="replace",
-                timeout=seconds,
-                check=False,
-            )
-    except subprocess.TimeoutExpired:
-        raise ProgramError(f"{task} took longer than {seconds:g} s") from None
-    error_lines = process.stderr.strip().splitlines()
-    process.stderr = error_lines[-1] if error_lines else f"{task} ended with exit code {process.returncode}"
-    return process
+    process = _waiting.pop((folder, *command), None) or _start(command, folder)
+    with _killed_afterwards(process), observer().waiting(task):
+        try:
+            output, errors = process.communicate(text, timeout=seconds)
+        except subprocess.TimeoutExpired:
+            raise ProgramError(f"{task} took longer than {seconds:g} s") from None
+    error_lines = errors.strip().splitlines()
+    error = error_lines[-1] if error_lines else f"{task} ended with exit code {process.returncode}"
+    return subprocess.CompletedProcess(command, process.returncode, output, error)
 
 
-class Program:
-    """A client or aggregator that runs until `close`.
+@contextmanager
+def started_early(module: str, folder: Path) -> Iterator[None]:
+    """Start a module for a `run_module` within the block, so that both processes do their imports at the same time.
 
-    The constructor does not wait until it listens, so that several can start in parallel; `url` waits.
-
-    Args:
-        module: ``fedjob_client`` or ``fedjob_aggregator``.
-        arguments: Its arguments.
-        environment: Its whole environment.
-        log: File for its standard error.
-        folder: Its working directory.
+    The module must do nothing until it has read its standard input. It is killed if the block does not use it.
     """
-
-    def __init__(
-        self, module: str, *arguments: str, environment: Mapping[str, str], log: Path, folder: Path | None = None
-    ) -> None:
-        self._module = module
-        self._log = log
-        with log.open("ab") as errors:
-            self.process = subprocess.Popen(  # noqa: S603 - our own program
-                [sys.executable, "-P", "-m", module, *arguments],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=errors,
-                env={**FIXED_HASH_SEED, **environment, **UTF8_STREAMS, LIFELINE_VARIABLE: LIFELINE_ON_STDIN},
-                cwd=folder,
-                **DETACHED,
-            )
-
-    def close(self) -> None:
-        """Terminate it, and kill it after `STOP_SECONDS`."""
-        with self.process:  # closes its streams
-            if not IS_UNIX and self.process.stdin:  # on Windows, terminate() would kill it at once
-                with suppress(OSError, ValueError):  # it has ended
-                    os.write(self.process.stdin.fileno(), STOP_REQUEST)
-            else:
-                self.process.terminate()
-            try:
-                self.process.wait(STOP_SECONDS)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-
-    def url(self) -> str:
-        """Wait until it listens, and return its URL.
-
-        Raises:
-            FedjobError: If it ends before, with the last line of its log.
-        """
-        for line in self.process.stdout or ():
-            try:
-                return Announcement.model_validate_json(line).url
-            except ValidationError:
-                continue  # output of the user's trainer
-        code = self.process.wait()
-        raise ProgramError(f"{self._module} ended with exit code {code}: {last_line(self._log)}")
+    command = module_command(module)
+    key = (folder, *command)
+    with ExitStack() as stack:
+        with suppress(OSError):  # the block reports a wrong folder
+            _waiting[key] = stack.enter_context(_killed_afterwards(_start(command, folder)))
+        stack.callback(_waiting.pop, key, None)
+        yield
 
 
-def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program:
-    """Start a client that answers ``/predict`` with a committed model, on a free port."""
-    environment = {
-        **os.environ,
-        **user_variables(os.environ),
-        **as_variables(CONFIG_VARIABLE, config.model_dump_json(by_alias=True, exclude_none=True)),
-    }
-    return Program("fedjob_client", "--host", HOST, "--port", "0", environment=environment, log=log, folder=folder)
+def _start(command: list[str], folder: Path) -> subprocess.Popen[str]:
+    return subprocess.Popen(  # noqa: S603 - our own program
+        command,
+        cwd=folder,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ), **UTF8_STREAMS},
+        encoding="utf-8",
+        errors="replace",
+    )
 
 
-def last_line(log: Path) -> str:
-    """Return the last line of a program's log, which has the error."""
-    text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
-    lines = text.strip().splitlines()
-    return lines[-1] if lines else "its log is empty"
+@contextmanager
+def _killed_afterwards(process: subprocess.Popen[str]) -> Iterator[subprocess.Popen[str]]:
+    with process:  # closes its streams, and waits for it
+        try:
+            yield process
+        finally:
+            process.kill()  # does nothing if it has ended

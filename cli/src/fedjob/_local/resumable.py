@@ -9,7 +9,7 @@ from pathlib import Path
 from filelock import FileLock, Timeout
 
 from fedjob._errors import ResultError, file_errors
-from fedjob_operator._adapters.local import aggregator_folders
+from fedjob_operator._adapters.run_folder import aggregator_folders
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.reasons import Reason

@@ -11,7 +11,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedjob._errors import DataError, UsageError
-from fedjob._local.processes import BASE_SECONDS, run_module
+from fedjob._local.processes import BASE_SECONDS, SURVEY, run_module
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.rehearsal_result import Rehearsal
 from fedjob._manifest.workload import drafting_of
@@ -69,7 +69,7 @@ def _read_files(configs: Sequence[ClientConfig], folder: Path, *, fits: bool) ->
     else:
         task = f"reading the {data_set}"
         seconds = BASE_SECONDS  # it may have to download a pretrained model
-    process = run_module("fedjob_client._checks.rehearsal", folder=folder, task=task, text=text, seconds=seconds)
+    process = run_module(SURVEY, folder=folder, task=task, text=text, seconds=seconds)
     if process.returncode != 0:
         raise DataError(process.stderr)
     try:

@@ -1,6 +1,6 @@
 """Import and call the trainers of a job in a child process, without running the job.
 
-``fedjob validate`` only imports them. ``fedjob try`` runs a *trial*: one client trains for one epoch on a few examples.
+``fedjob try`` runs a *trial*: one client trains for one epoch on a few examples.
 A trial can include a *leak check*, which trains two clients in both orders, to find state that would pass between the
 clients of a *host*, a process with several clients.
 """
@@ -13,14 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._errors import ManifestError, ProgramError, UsageError
-from fedjob._local.processes import module_command, run_module
-from fedjob._manifest.checks import missing_paths, problems_here
+from fedjob._errors import ProgramError, UsageError
+from fedjob._local.processes import module_command
 from fedjob._manifest.grouping import host_to_measure
 from fedjob._manifest.reading import with_layout
+from fedjob._manifest.validation import TRIAL
 from fedjob._observer import option, warn
-from fedjob_operator._adapters.kube.admission import cluster_demands, template_faults
-from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import built_in_model, evaluation_modes, federation_group, group_size
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -28,7 +26,6 @@ from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
-from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.builtin import DATA_SETS
@@ -41,9 +38,6 @@ from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
 from fedjob_protocol.training import TrainingConfig
 
-TRIAL: Final = "fedjob_client._checks.trial"
-NOT_INSTALLED: Final = 3
-"""Exit code of the trial if a module that the trainer needs is not installed."""
 MAX_LIMITED_CLIENTS: Final = 32
 """The most clients for which a trial samples the examples. With more, a sample would leave some parts empty."""
 
@@ -56,35 +50,6 @@ class Hosting:
     """Large libraries of its trainers."""
     chosen: Mapping[str, int]
     """The ``clientsPerPod`` that the run would choose, by the name of each group that sets none and needs hosts."""
-
-
-def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
-    """Import the trainers of a job, and return why it cannot run on this machine.
-
-    Raises:
-        ManifestError: If it can run neither here nor on a cluster, or a template or a trainer is invalid.
-    """
-    local_problems = problems_here(job)
-    cluster_problems = unsupported_on_cluster(job.spec)
-    fatal_problems = [problem for problem in local_problems if problem in cluster_problems]
-    fatal_problems += template_faults(job)
-    if fatal_problems:
-        raise ManifestError(fatal_problems)
-    for demand in cluster_demands(job):
-        warn(f"warning: a cluster refuses {demand}")
-    local_problems += missing_paths(job, home)
-    first_group_by_trainer: dict[str, int] = {}
-    for index, group in enumerate(job.spec.client_groups):
-        if group.trainer:
-            first_group_by_trainer.setdefault(group.trainer, index)
-    for trainer, index in first_group_by_trainer.items():
-        process = run_module(TRIAL, "import", trainer, import_path, folder=home, task=f"importing {trainer}")
-        problem = Problem(f"spec.clientGroups[{index}].trainer", process.stderr)
-        if process.returncode == NOT_INSTALLED:
-            local_problems.append(problem)
-        elif process.returncode != 0:
-            raise ManifestError([problem])
-    return local_problems
 
 
 def trial_settings(

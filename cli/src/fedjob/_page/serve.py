@@ -5,17 +5,20 @@ also reaches a local run here. The base classes have already checked the secret 
 """
 
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from http import HTTPStatus
 from importlib.resources import files
 from types import MappingProxyType
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from fedjob._page.data import JobPage
 from fedjob._page.loopback import LoopbackServer, PageHandler
 from fedjob._results.source import Source
 from fedjob_operator._report.webpage import POLICY
+
+if TYPE_CHECKING:
+    from fedjob._page.data import JobPage
 
 FILES: Final = MappingProxyType(
     {"": ("index.html", "text/html"), "page.js": ("page.js", "text/javascript"), "page.css": ("page.css", "text/css")}
@@ -34,8 +37,15 @@ class PageServer(LoopbackServer):
     def __init__(self, sources: Sequence[Source], *, stop: Callable[[], None] | None = None) -> None:
         super().__init__(_Handler)
         self.stop = stop
-        self.jobs = {str(number): JobPage(source) for number, source in enumerate(sources)}
+        self._sources = tuple(sources)
         self.start()
+
+    @cached_property
+    def jobs(self) -> dict[str, "JobPage"]:
+        """The data of each job, by its number."""
+        from fedjob._page.data import JobPage  # noqa: PLC0415 - slow, and the page of most runs is never opened
+
+        return {str(number): JobPage(source) for number, source in enumerate(self._sources)}
 
 
 class _Handler(PageHandler):

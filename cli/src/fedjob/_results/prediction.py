@@ -20,7 +20,7 @@ from fedjob._errors import ClusterError, FedjobError, ResultError, UsageError, f
 from fedjob._local.code import MODULES_FOLDER, Code
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import call
-from fedjob._local.processes import start_predictor
+from fedjob._local.programs import start_predictor
 from fedjob._observer import observer, option, warn
 from fedjob._results.inputs import Inputs
 from fedjob._results.models import check_has_model, choose_round, manifest_folder

@@ -32,7 +32,6 @@ from fedjob_protocol._messages.party_api import (
     RevealTask,
     RosterTask,
 )
-from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import credential
 from fedjob_protocol._privacy.tls import verified
 from fedjob_protocol._steps.api import StepTask, StepView
@@ -156,6 +155,8 @@ class HttpPrograms:
 
         The job uses only one. Trusting the other is safe, since it too can only be derived from the job's key.
         """
+        from fedjob_protocol._privacy.certificates import Authority  # noqa: PLC0415 - slow, and only for TLS
+
         return Authority(self.job_key).certificate() + Authority(self.job_key, is_ed25519=True).certificate()
 
 

@@ -25,6 +25,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, program_name, read_job
 from fedjob_operator._api.resolve import federation_of, has_tls
 from fedjob_operator._api.status import FederatedJobStatus, Serving
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -34,7 +35,6 @@ from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.scheduling.startup import choose_checkpoint
 from fedjob_operator._core.state.actions import CreatePod, DeletePod, FindOrigin
 from fedjob_operator._core.state.clients import client_group, external_groups, hosted_clients
-from fedjob_operator._core.state.inventory import leading_index
 from fedjob_operator._core.state.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator._ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol._messages.registration import (
@@ -64,7 +64,6 @@ from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE, Device
 
 log = logging.getLogger(__name__)
-JOB_FILE = "job.json"
 ACCESS_FILE = "aggregator.json"
 """Name of the file with the aggregator's URL and token in the folder of run-time files."""
 STOP_SECONDS = 3.0
@@ -99,9 +98,7 @@ class JobFile:
 
     def load(self) -> FederatedJob:
         """Read the resource; raise `ValueError` if it is invalid, for example after an edit."""
-        job = FederatedJob.from_document(json.loads(retry_while_busy(self._path.read_bytes)))
-        if not job.metadata.resource_version.isdecimal():
-            raise ValueError(f"metadata.resourceVersion is {job.metadata.resource_version!r}, not a number")
+        job = read_job(self._path)
         self._version = job.metadata.resource_version
         return job
 
@@ -236,7 +233,7 @@ class LocalPods:
             process = await self._spawn(job, action)
         except OSError as error:
             self._gpu_slots.pop(key, None)
-            name = _program_name(action.role, action.index)
+            name = program_name(action.role, action.index)
             raise CallError(f"cannot start {name}: {error.strerror or error}") from error
         view = PodView(
             role=action.role,
@@ -313,7 +310,7 @@ class LocalPods:
                     **DETACHED,
                 )
             invocation = Invocation(
-                name=_program_name(action.role, action.index),
+                name=program_name(action.role, action.index),
                 module=module,
                 arguments=arguments,
                 environment=environment,
@@ -330,7 +327,7 @@ class LocalPods:
         settings = self._settings
         host, port = settings.address
         if action.role is PodRole.AGGREGATOR:
-            folder = str(settings.folder / _program_name(action.role, action.index))
+            folder = str(settings.folder / program_name(action.role, action.index))
             replica = ["--replica", replica_name(action.index)] if job.spec.aggregator.replicas > 1 else []
             if port:  # 0 lets each aggregator choose a free one
                 port += action.index
@@ -397,7 +394,7 @@ class LocalPods:
         return self._settings.folder / "run" / f"{role}-{index}-{ordinal}.termination"
 
     def _log(self, role: PodRole, index: int) -> Path:
-        return self._settings.folder / "logs" / f"{_program_name(role, index)}.log"
+        return self._settings.folder / "logs" / f"{program_name(role, index)}.log"
 
     async def _watch(self, child: _Child) -> None:
         """Follow a process from its announcement to its end."""
@@ -487,21 +484,6 @@ def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
             with suppress(OSError, UnicodeDecodeError):
                 libraries |= {*TRAINER_LIBRARY.findall(file.read_text(encoding="utf-8"))}
     return sorted(libraries)
-
-
-def leader_folder(job: FederatedJob) -> str:
-    """Return the folder of the current or last leading aggregator in the folder of a run."""
-    return _program_name(PodRole.AGGREGATOR, leading_index(job))
-
-
-def aggregator_folders(job: FederatedJob) -> list[str]:
-    """Return the folders of all aggregators in the folder of a run."""
-    return [_program_name(PodRole.AGGREGATOR, index) for index in range(job.spec.aggregator.replicas)]
-
-
-def _program_name(role: PodRole, index: int) -> str:
-    """Return the name of a program and its log, and of an aggregator's folder in the folder of a run."""
-    return f"{role}-{index}" if index or role is PodRole.CLIENT else str(role)
 
 
 async def _stop(process: Process) -> None:

@@ -6,6 +6,7 @@ A leading dot stands for this package. `fedjob_protocol._compat.old_names` is th
 from typing import Final
 
 SPLIT: Final[dict[str, list[str]]] = {
+    "._adapters.local": ["._adapters.run_folder"],
     "._adapters.kube.documents": ["._adapters.kube.pod_view", "._adapters.kube.nesting", "._adapters.kube.errors"],
     "._adapters.kube.pods": ["._adapters.kube.pod_cache", "._adapters.kube.hold_ups"],
     "._api.resolve": ["._compat.job_kinds"],

@@ -5,9 +5,7 @@ whole SVG file without style sheets, which drawing programs read differently. Wo
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any, TypeAlias
-
-from jinja2 import Template
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedjob_operator._report.axes import axis_for, round_scale, scale_of
 from fedjob_operator._report.document import Coefficient, Report
@@ -15,11 +13,14 @@ from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_operator._report.templating import templates
 from fedjob_protocol.algorithms import Curve
 
+if TYPE_CHECKING:
+    from jinja2 import Template
+
 Figure: TypeAlias = tuple[str, str]
 """The name of a figure, and its SVG."""
 
 
-def macros(report: Report, template: Template | None = None) -> Any:
+def macros(report: Report, template: "Template | None" = None) -> Any:
     """Return an object whose methods are the macros of a template, by default those of the common figures."""
     if template is None:
         template = templates().get_template("figures.svg")

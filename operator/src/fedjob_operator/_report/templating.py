@@ -6,24 +6,35 @@ Names come from the sites' files, so the templates escape all text. A workload k
 
 from functools import cache
 from textwrap import wrap
-
-from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
+from typing import TYPE_CHECKING
 
 from fedjob_operator._report import numerals
 from fedjob_operator._report.algorithm_results import cell_text
 from fedjob_operator._report.privacy import epsilon_text
 
+if TYPE_CHECKING:
+    from jinja2 import BytecodeCache, Environment
+
 
 @cache
-def templates(*packages: str) -> Environment:
+def templates(*packages: str) -> "Environment":
     """Return the common templates, together with those in the folder ``templates`` of each further package."""
-    environment = Environment(
-        loader=ChoiceLoader([PackageLoader(package) for package in (__package__, *packages)]),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
+    from jinja2 import ChoiceLoader, PackageLoader  # noqa: PLC0415 - only for pages
+
+    loader = ChoiceLoader([PackageLoader(package) for package in (__package__, *packages)])
+    return _shared_settings().overlay(loader=loader)
+
+
+def use_cache(compiled: "BytecodeCache") -> None:
+    """Make this process read and store its compiled templates in a cache. Call it before the first `templates`."""
+    _shared_settings().bytecode_cache = compiled
+
+
+@cache
+def _shared_settings() -> "Environment":
+    from jinja2 import Environment, StrictUndefined  # noqa: PLC0415 - only for pages
+
+    environment = Environment(autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
     environment.filters |= {
         "cell": cell_text,
         "effect": numerals.effect_text,

@@ -6,9 +6,7 @@ template, figures and CSV lines of that content. Both the operator and the comma
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Literal, NamedTuple, TypeAlias
-
-from jinja2 import Template
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import built_in_model_name
@@ -21,6 +19,9 @@ from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
 
+if TYPE_CHECKING:
+    from jinja2 import Template
+
 CsvSection: TypeAlias = Literal[
     "results", "coefficients", "metrics", "tables", "history", "localBaseline", "privacy", "curves", "texts"
 ]
@@ -30,7 +31,7 @@ CsvSection: TypeAlias = Literal[
 class Page(NamedTuple):
     """The template of a report's web page, with the values that it needs besides the common ones."""
 
-    template: Template
+    template: "Template"
     values: Mapping[str, Any]
 
 

@@ -60,16 +60,16 @@ def keep_files_private(folder: Path | None) -> None:
             os.umask(0o077)
 
 
-def compiled_code_folder(environment: Mapping[str, str]) -> Path:
-    """Return a folder for compiled kernels that only this user can write, since Numba executes its content."""
+def compiled_code_folder(environment: Mapping[str, str], compiler: str = "numba") -> Path:
+    """Return a folder for a compiler's cache. Only this user can write to it, since its content is executed."""
     cache = environment.get("XDG_CACHE_HOME")
     if not cache and environment.get("HOME"):
         cache = f"{environment['HOME']}/.cache"
     if cache:
-        folder = Path(cache, "fedjob", "numba")
+        folder = Path(cache, "fedjob", compiler)
         if _make_private(folder):
             return folder
-    return _temporary_folder("numba")
+    return _temporary_folder(compiler)
 
 
 def _temporary_folder(purpose: str) -> Path:

@@ -9,7 +9,6 @@ from click.testing import CliRunner
 
 import fedjob
 from fedjob.__main__ import cli
-from fedjob._cli import init_tables
 from fedjob._cluster.code import packing
 from fedjob._cluster.code.images import Image
 from fedjob._federation.checks import CatalogueComparison, check_offers
@@ -110,7 +109,7 @@ def test_a_column_of_only_some_sites_is_left_out_with_a_note(outcome):
 )
 def test_a_job_is_named_after_its_file(tmp_path, monkeypatch, words, name):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(init_tables, "running_hub", lambda *_: SimpleNamespace(offers=lambda: OFFERS))
+    monkeypatch.setattr("fedjob._federation.hub.running_hub", lambda *_: SimpleNamespace(offers=lambda: OFFERS))
     done = CliRunner().invoke(cli, ["init", *words, "--federation", "heart", "--formula", FORMULA])
     assert done.exit_code == 0, done.output
     assert [yaml.safe_load(file.read_bytes())["metadata"]["name"] for file in tmp_path.glob("*.yaml")] == [name]

@@ -8,7 +8,7 @@ import urllib.request
 import pytest
 
 from fedjob import FedjobError
-from fedjob._api.display import run_view
+from fedjob._api.run_view import run_view
 from fedjob._cli.page import stop_run
 from fedjob._cli.tables import show_runs
 from fedjob._local.folder import RunFolder

@@ -25,7 +25,6 @@ from fedjob._manifest.workload import WorkloadDraft
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_workloads._finetuning.drafting import catalogue, files
 
 AMPLE_BYTES: Final = 4 * 10**9
 AMPLE_BASE_COPIES: Final = 10
@@ -39,6 +38,8 @@ class FineTuningDrafting(WorkloadDraft):
     def from_files(self, request: TablesRequest | ExamplesRequest) -> Draft | None:
         if not isinstance(request, ExamplesRequest):
             return None
+        from fedjob_workloads._finetuning.drafting import files  # noqa: PLC0415 - every draft loads this file
+
         return files.draft_fine_tuning(request)
 
     @override
@@ -47,6 +48,8 @@ class FineTuningDrafting(WorkloadDraft):
     ) -> FederationDraft | None:
         if not isinstance(request, OfferedExamplesRequest):
             return None
+        from fedjob_workloads._finetuning.drafting import catalogue  # noqa: PLC0415 - every draft loads this file
+
         return catalogue.draft_fine_tuning(request, source)
 
     @override

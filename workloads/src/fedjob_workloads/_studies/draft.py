@@ -49,7 +49,7 @@ class StudyDrafting(WorkloadDraft):
     def from_files(self, request: TablesRequest | ExamplesRequest) -> Draft | None:
         if not isinstance(request, TablesRequest) or not request.study:
             return None
-        from fedjob_workloads._studies.drafting import files  # noqa: PLC0415 - imports NumPy
+        from fedjob_workloads._studies.drafting import files  # noqa: PLC0415 - only for drafts
 
         return files.draft_study(request)
 
@@ -68,7 +68,7 @@ class StudyDrafting(WorkloadDraft):
     ) -> FederationDraft | None:
         if not isinstance(request, TablesRequest) or not request.study:
             return None
-        from fedjob_workloads._studies.drafting import catalogue  # noqa: PLC0415 - imports NumPy
+        from fedjob_workloads._studies.drafting import catalogue  # noqa: PLC0415 - only for drafts
 
         return catalogue.draft_study(request, source)
 

@@ -69,15 +69,16 @@ def submit_command(
 @ON_CLUSTER
 def list_command(everywhere: bool, cluster: "Cluster | None") -> None:
     """List local runs. With -n or -A, or if there are no local runs, list the jobs on a cluster instead."""
-    from fedjob._cli.cluster import show_jobs
     from fedjob._cli.tables import show_runs
-    from fedjob._cluster.client import Cluster
     from fedjob._local.folder import all_runs
 
     asks_for_cluster = cluster is not None or everywhere
     if not asks_for_cluster and (runs := all_runs()):
         show_runs(runs)
         return
+    from fedjob._cli.cluster import show_jobs
+    from fedjob._cluster.client import Cluster
+
     try:
         show_jobs(cluster or Cluster(), everywhere=everywhere)
     except FedjobError as failure:

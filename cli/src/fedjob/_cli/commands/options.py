@@ -110,8 +110,6 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
         @click.option("--context", help="Context of the kubeconfig.  [default: the current one]")
         @wraps(command)
         def located(*, namespace: str | None, context: str | None, **arguments: Any) -> None:
-            from fedjob._cluster.client import Cluster
-
             is_plugin = click.get_current_context().find_root().info_name == PLUGIN
             targets = arguments.get("targets")
             target = targets[0] if targets else arguments.get("target")
@@ -119,17 +117,21 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
                 local_path(target)  # refuses a URL
             has_cluster_option = namespace is not None or context is not None
             is_claim = str(target).startswith(("pvc/", "persistentvolumeclaim/")) and not Path(str(target)).exists()
-            if is_needed or is_plugin or has_cluster_option or is_claim:
-                command(**arguments, cluster=Cluster(namespace=namespace, context=context))
-                return
-            if target is None or "/" in target or Path(target).exists():  # no job has a slash in its name
+            is_on_cluster = is_needed or is_plugin or has_cluster_option or is_claim
+            # No job has a slash in its name.
+            if not is_on_cluster and (target is None or "/" in target or Path(target).exists()):
                 command(**arguments, cluster=None)
+                return
+            from fedjob._cluster.client import Cluster
+
+            if is_on_cluster:
+                command(**arguments, cluster=Cluster(namespace=namespace, context=context))
                 return
             # Only a guess leads to the cluster, so an error has to mention the missing folder too.
             try:
                 command(**arguments, cluster=Cluster())
             except FedjobError as failure:
-                hint = f" (there is runs/{target})" if Path("runs", target).exists() else ""
+                hint = f" (there is runs/{target})" if Path(f"runs/{target}").exists() else ""
                 message = f"there is no folder {target}{hint}, so it is treated as a job on a cluster: {failure}"
                 raise FedjobError(message, exit_code=failure.exit_code) from failure
 

@@ -4,6 +4,7 @@ The docstrings are the help texts. Each command imports its implementation when 
 """
 
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -56,7 +57,7 @@ def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
     evaluates it. Tracebacks are complete, and breakpoint() works. Finally, two clients are trained in both orders, to
     detect state that would leak between clients that share a process.
     """
-    from fedjob._cli.checks import try_client
+    from fedjob._cli.trial import try_client
 
     try_client(file, overrides, index=index)
 
@@ -80,7 +81,7 @@ def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
 
     Exit codes: 0 the data can be used, 1 the job would fail, 2 wrong manifest.
     """
-    from fedjob._cli.report import show_survey
+    from fedjob._cli.survey import show_survey
 
     sys.exit(show_survey(file, overrides))
 
@@ -242,8 +243,12 @@ def init_command(
 
         init_examples(file or Path("job.yaml"), options, cluster, force=force)
     elif flower is None:
-        from fedjob._cli.init_tables import init_tables
+        from fedjob._local.processes import SURVEY, started_early
 
-        init_tables(file or Path("job.yaml"), options, cluster, force=force)
+        file = file or Path("job.yaml")
+        with started_early(SURVEY, file.parent.resolve()) if options["tables"] else nullcontext():
+            from fedjob._cli.init_tables import init_tables
+
+            init_tables(file, options, cluster, force=force)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables, pictures and texts")

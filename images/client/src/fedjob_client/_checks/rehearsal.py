@@ -17,8 +17,8 @@ from pydantic import Field
 from fedjob_client._checks.proposals import proposed_ignore, proposed_roles
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._program.service import load_job
 from fedjob_client._tables.trainer import TableTrainer
+from fedjob_client._tables.without_pandas import hide_pandas
 from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client._training.wrappers import table_of
@@ -71,7 +71,7 @@ class _ClientLoader:
 
     def load(self, config: ClientConfig) -> Trainer:
         if not trainer_part_of(config).has_costly_factory:
-            return load_job(config, Settings()).trainer
+            return JobLoader(config, Settings()).load(config).trainer
         if self._shared_loader is None:
             self._shared_loader = JobLoader(config, Settings(), SharedData())
         else:
@@ -192,7 +192,9 @@ def main() -> None:
     """Run the program."""
     try:
         with redirect_stdout(sys.stderr):
-            result = run(Request.model_validate_json(sys.stdin.buffer.read()))
+            request = Request.model_validate_json(sys.stdin.buffer.read())
+            hide_pandas(*request.clients)
+            result = run(request)
     except (ClientError, AlgorithmError) as error:
         sys.exit(str(error))
     sys.stdout.write(result.model_dump_json(by_alias=True, ensure_ascii=True))

@@ -5,10 +5,8 @@ server, the download of the model to serve. One of those rules needs the site's 
 jobs have used: two jobs whose rows differ by one patient would reveal that patient.
 """
 
-import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Final
 
 from typing_extensions import override
 
@@ -22,17 +20,11 @@ from fedjob_client._program.backend import job_placement
 from fedjob_client._program.strict import guard_rows
 from fedjob_client._tables.strict.history import RowHistory
 from fedjob_client._tables.trainer import TableTrainer
-from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
-from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.personal import Store, given_layers
-from fedjob_client.errors import ModelError, RefusedError, SettingsError
+from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
-from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol.config import ClientConfig, Role
-
-MODEL_SECONDS: Final = 300.0
-"""Time limit for fetching the model to serve. Then the process ends, and is restarted."""
 
 
 class JobLoader(TrainerLoader):
@@ -49,7 +41,9 @@ class JobLoader(TrainerLoader):
         self._make_history = _make_history
         super().__init__(config, settings, shared_data)
         if config.model_file is None and config.role is Role.SERVER:
-            self._model = asyncio.run(_model_to_serve(config, settings))
+            from fedjob_client._program.served_model import model_to_serve  # noqa: PLC0415 - imports aiohttp
+
+            self._model = model_to_serve(config, settings)
 
     @override
     def _make(
@@ -83,15 +77,3 @@ def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, 
         return make(context)
     except NotSurveyedError:  # the first request for such a data set always raises this
         raise RefusedError(objection) from None
-
-
-async def _model_to_serve(config: ClientConfig, settings: Settings) -> LoadedModel:
-    if config.model_url is None or config.model_digest is None:
-        raise SettingsError("a model server needs modelUrl and modelDigest, or modelFile")
-    source = ModelOrigin(model_url=config.model_url, digest=config.model_digest, max_model_bytes=config.max_model_bytes)
-    async with open_session(settings.aggregator_token, tls=settings.tls) as session:
-        transfer = Transfer(session, job_uid=config.job_uid)
-        try:
-            return await transfer.load_with_retries(source, seconds=MODEL_SECONDS)
-        except TransferError as error:
-            raise ModelError(f"the model to serve cannot be fetched: {error.message}") from error

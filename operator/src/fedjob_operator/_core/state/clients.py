@@ -12,7 +12,7 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.state.roles import PodRole
 from fedjob_protocol._messages.registration import ExternalGroup, ExternalGroups
 
 PodSlot = tuple[PodRole, int]

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from fedjob_operator._api.status import Origin
 from fedjob_operator._api.volumes import VolumeRecord
+from fedjob_operator._core.state.roles import PodRole as PodRole  # noqa: PLC0414 - exported
 from fedjob_protocol._codes.reasons import REPORTED, Reason
 from fedjob_protocol._compat.old_names import moved
 from fedjob_protocol._federation.admin_api import JobView, SiteView
@@ -43,14 +44,6 @@ def after(moment: datetime, delay: timedelta | float) -> datetime:
 def earliest(*moments: datetime | None) -> datetime | None:
     """Return the first of the given times, ignoring ``None``."""
     return min((moment for moment in moments if moment is not None), default=None)
-
-
-class PodRole(StrEnum):
-    """Roles of pods."""
-
-    AGGREGATOR = "aggregator"
-    CLIENT = "client"
-    EVALUATOR = "evaluator"
 
 
 class PodPhase(StrEnum):

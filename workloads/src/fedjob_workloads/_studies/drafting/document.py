@@ -16,8 +16,8 @@ from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
+from fedjob_protocol._formula.functions import is_plain
 from fedjob_protocol._schemas.study_parameters import ORDINAL, STUDY, StudyParameters
-from fedjob_workloads._studies.regression.heterogeneity import is_plain
 
 ROUNDS: Final = 1000
 """A study ends when it has its results, so this limit only has to be enough for any."""

@@ -13,8 +13,6 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fedjob_protocol._formula.functions import FACTORS, bound, source_column
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, term_name
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
@@ -47,10 +45,3 @@ def meta_analysis(parts: tuple[Part, ...], sites: Sequence[SiteEffect]) -> Heter
 
 def _weighted_mean(values: Floats, weights: Floats) -> Effect:
     return Effect(estimate=np.average(values, weights=weights), standard_error=weights.sum() ** -0.5)
-
-
-def is_plain(variable: Node) -> bool:
-    """Return whether a variable is a column, or a factor of one in any order. Only those get estimates by site."""
-    if variable.is_call(*FACTORS):
-        variable = bound(variable)["x"]  # the argument x of factor(x, levels = …)
-    return bool(source_column(variable))

@@ -12,10 +12,11 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.functions import is_plain
 from fedjob_protocol._numerics.distributions import ALPHA
 from fedjob_protocol._schemas.study_result import Heterogeneity, site_level, term_name
 from fedjob_workloads._studies.design.model_matrix import Column, Design
-from fedjob_workloads._studies.regression.heterogeneity import is_plain, meta_analysis
+from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.sections.models import model_of

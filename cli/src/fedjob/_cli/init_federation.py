@@ -1,0 +1,29 @@
+"""Write the manifest that ``fedjob init --federation`` has drafted from the catalogue of the sites."""
+
+import shlex
+from pathlib import Path
+
+from fedjob._cli.federation import cluster_options
+from fedjob._cli.new_manifest import write_manifest
+from fedjob._cli.output import answer
+from fedjob._cluster.client import Cluster
+from fedjob._manifest.baseline import baseline_comment, with_baseline
+from fedjob._manifest.request import FederationDraft
+from fedjob._manifest.writing import manifest_text
+
+
+def write_for_federation(
+    file: Path, draft: FederationDraft, name: str, cluster: Cluster | None, *, local_baseline: bool | None, force: bool
+) -> None:
+    """Write a manifest that was drafted from the catalogue of a federation."""
+    document = with_baseline(draft.document, is_wanted=local_baseline)
+    lines = [*(f"note: {line}" for line in draft.notes), *(f"warning: {line}" for line in draft.warnings)]
+    title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
+    comments = [title, *lines, *baseline_comment(document)]
+    write_manifest(file, manifest_text(document, above=comments, below=[]), force=force)
+    answer(
+        {"files": [str(file)], "notes": draft.notes, "warnings": draft.warnings},
+        *lines,
+        f"wrote {file}",
+        f"run it with: fedjob {'submit' if cluster else 'run'} {shlex.quote(str(file))}{cluster_options(cluster)}",
+    )

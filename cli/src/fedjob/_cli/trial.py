@@ -1,0 +1,28 @@
+"""``fedjob try``: train one client of a manifest briefly."""
+
+import os
+import sys
+from pathlib import Path
+
+from fedjob._cli.output import wants_json
+from fedjob._cli.run import load_for_here
+from fedjob._engine.hosting import hosting_here
+from fedjob._manifest.checks import home_of
+from fedjob._manifest.trial import trial_settings
+from fedjob._manifest.validation import TRIAL
+from fedjob_protocol._runtime.system import replace_process
+
+
+def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
+    """Replace this process by a client that trains for one epoch, so that it has the terminal."""
+    is_flower_app = file.is_dir()
+    # A trial aggregates nothing, so it does no harm to substitute one of our strategies for the app's.
+    job = load_for_here(file, overrides, substitute=is_flower_app)
+    home = home_of(file)
+    import_path = str(home)
+    arguments, environment = trial_settings(job, index, import_path, hosting_here(job, import_path, home))
+    output_format = "json" if wants_json() else "text"
+    program = [sys.executable, "-P", "-m", TRIAL, output_format, *arguments]
+    sys.stdout.flush()
+    os.chdir(home)
+    replace_process(program, environment)
