@@ -1,10 +1,5 @@
 """A value that reaches Python unseen is frozen in a recording. Comparisons with the trainer's own step find it."""
 
-import sys
-from contextlib import ExitStack, nullcontext
-from functools import partial
-from unittest import mock
-
 import pytest
 import torch
 from torch import nn
@@ -15,7 +10,7 @@ from fedjob_client._vectorize.torch import sampling
 from fedjob_client._vectorize.torch.comparison import ReplayComparison
 from fedjob_client.errors import SettingsError
 from tests.adapters.test_vectorized import assert_like_the_loop, bits
-from tests.adapters.vectorized_zoo import ZOO, Dense, Host, around, with_loss, with_model
+from tests.adapters.vectorized_zoo import ZOO, Dense, Host, with_loss, with_model
 
 DIFFERS = r"^training\.vectorize: a recorded step differs from the trainer's own .*remove the setting$"
 
@@ -132,101 +127,6 @@ def test_weights_that_cannot_be_moved_are_no_cause_to_refuse():
             )
 
     assert_like_the_loop(Host(Shares), [0])
-
-
-def compared_clients(kind, monkeypatch):
-    """Return the compared ones of three new clients: two late in a round, and the first of the next."""
-    monkeypatch.setattr(sampling, "SHARE", 0)
-    host = Host(kind)
-    group = host.group()
-    for index in (0, 5, 7):
-        group.lane(host.trainer(index), host.config(index))
-    with mock.patch.object(ReplayComparison, "check", autospec=True, side_effect=ReplayComparison.check) as check:
-        for index, number in ((12, 1), (14, 1), (19, 2)):
-            group.lane(host.trainer(index), host.config(index).model_copy(update={"round": number}))
-    return [call.args[0].trainer.context.index for call in check.call_args_list]
-
-
-STANDARD = {
-    "dense": Dense,
-    "regression": with_model(
-        partial(nn.Linear, 7, 1), task="regression", examples=lambda _: (torch.randn(15, 7), torch.randn(15))
-    ),
-    "normalised": around(partial(nn.BatchNorm1d, 13), nn.GELU, nn.Dropout, partial(nn.LayerNorm, 13)),
-    "convolutional": with_model(
-        lambda: nn.Sequential(nn.Conv2d(1, 2, 3), nn.MaxPool2d(2), nn.Flatten(), nn.Linear(8, 3)), shape=(1, 6, 6)
-    ),
-}
-
-
-@pytest.mark.parametrize("model", STANDARD)
-def test_standard_layers_are_compared_in_each_round_but_not_for_each_client(model, monkeypatch):
-    assert compared_clients(STANDARD[model], monkeypatch) == [19]
-
-
-@pytest.mark.parametrize("kind", [ZOO["handwritten"], with_loss(cross_entropy)], ids=["module", "loss"])
-def test_the_user_s_code_is_compared_for_each_client(kind, monkeypatch):
-    assert compared_clients(kind, monkeypatch) == [12, 14, 19]
-
-
-def test_a_profiler_is_left_in_place(monkeypatch):
-    def profiler(*_):
-        pass
-
-    sys.setprofile(profiler)
-    try:
-        assert compared_clients(Dense, monkeypatch) == [12, 14, 19]
-        assert sys.getprofile() is profiler
-    finally:
-        sys.setprofile(None)
-
-
-def test_the_user_s_code_in_place_of_pytorch_s_is_refused_at_a_later_client(monkeypatch):
-    class Patched(OddClient):
-        loss = Dense.loss
-
-    def scaled(outputs, targets):
-        return nn.functional.nll_loss(outputs.log_softmax(1), targets) * unseen(targets.max())
-
-    monkeypatch.setattr(nn.functional, "cross_entropy", scaled)
-    with pytest.raises(SettingsError, match=DIFFERS):
-        compared_clients(Patched, monkeypatch)
-
-
-CHANGES = {
-    "a function": lambda _: mock.patch.object(
-        nn.functional, "cross_entropy", partial(cross_entropy, label_smoothing=0.5)
-    ),
-    "a class of layers": lambda _: mock.patch.object(nn.ReLU, "forward", nn.Tanh.forward),
-    "a hook on a gradient": lambda model: model[0].weight.register_hook(torch.neg),
-    "a global hook": lambda _: nn.modules.module.register_module_forward_hook(lambda _, __, output: 2 * output),
-    "the weights": lambda model: nullcontext(model[0].weight.data.zero_()),
-}
-
-
-@pytest.mark.parametrize("change", CHANGES)
-def test_standard_layers_are_refused_if_a_later_client_s_loader_changes_their_step(change, monkeypatch):
-    class Changing(Dense):
-        def make_loader(self, split, batch_size, generator=None):
-            changes.close()
-            if self.context.index == 12:
-                changes.enter_context(CHANGES[change](self.model))
-            return super().make_loader(split, batch_size, generator)
-
-    with ExitStack() as changes, pytest.raises(SettingsError, match=f"{DIFFERS}|changes the module's tensors"):
-        compared_clients(Changing, monkeypatch)
-
-
-@pytest.mark.parametrize("mode", [partial(torch.autocast, "cpu"), torch.no_grad], ids=["autocast", "no gradients"])
-def test_standard_layers_are_compared_for_a_client_in_another_mode(mode, monkeypatch):
-    monkeypatch.setattr(sampling, "SHARE", 0)
-    host = Host(Dense)
-    group = host.group()
-    for index in (0, 5, 7):
-        group.lane(host.trainer(index), host.config(index))
-    with mock.patch.object(ReplayComparison, "check") as check, mode():
-        group.lane(host.trainer(12), host.config(12))
-    check.assert_called_once()
 
 
 def test_few_steps_of_known_clients_are_compared():

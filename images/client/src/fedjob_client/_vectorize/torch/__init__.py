@@ -3,8 +3,7 @@
 A step of the default loop is recorded once as PyTorch's basic operations (`recording`, `recorder`). The resulting
 `program` is replayed without modules or autograd (`replay`): for one client, or for 32 at once (`wide`). A recording
 serves another client only if all that the user's code can read is equal there (`captured_state`). Some steps
-(`sampling`) are compared with the trainer's own (`comparison`); fewer if they run no code of the user
-(`standard_steps`).
+(`sampling`) are compared with the trainer's own (`comparison`).
 
 Replay is used in place of ``torch.func.vmap`` because the user's code then runs once for each client, with that
 client's identity and seed (`steps`). So values that differ among clients stay right, and dropout has the masks of the

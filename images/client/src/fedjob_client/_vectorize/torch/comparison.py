@@ -13,7 +13,7 @@ and a *shelf* of the `Library` caches the recordings for one such state, by the 
 
 import math
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
@@ -26,7 +26,6 @@ from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client._vectorize.torch.program import Ref, block_of
 from fedjob_client._vectorize.torch.recording import Library, Recording, generators_restored, step_of
 from fedjob_client._vectorize.torch.replay import Replay
-from fedjob_client._vectorize.torch.standard_steps import Trace
 from fedjob_client.torch._loop import on_device, values_restored
 from fedjob_client.torch._trainer import _NOTHING_TO_SHUFFLE
 
@@ -93,14 +92,12 @@ class ReplayComparison:
         self._judge(self._real())
         if not moves_weights:
             return
-        trace = Trace()  # of the second run, since PyTorch imports modules in the first
         with self._moved_weights():
             try:
-                real = self._real(trace)
+                real = self._real()
             except (RuntimeError, ValueError):  # the weights may have a range, as a probability has
                 return
             self._judge(real)
-        self.recording.standard.learn(self.trainer, trace)
 
     def _judge(self, real: _Outcome) -> None:
         replayed = self._replayed()
@@ -118,17 +115,15 @@ class ReplayComparison:
         if replayed.is_far_from(real):
             raise self.library.reject("a recorded step gives another loss or other gradients than the trainer's own")
 
-    def _real(self, trace: Trace | None = None) -> _Outcome:
+    def _real(self) -> _Outcome:
         trainer = self.trainer
         program = self.recording.program
         state = self.layout.tensors(trainer.model)
         slots = self._written_slots()
         changing = [*trainer.model.buffers(), *(state[slot] for slot in slots)]
-        parameters = [state[slot] for slot in self.layout.learned]
         with generators_restored(trainer.device), values_restored(changing):
-            with trace.watching() if trace else nullcontext():
-                gradients, loss, measure = step_of(trainer, parameters, self.batch)
-                metrics = {"loss": loss, **measure()}
+            gradients, loss, measure = step_of(trainer, [state[slot] for slot in self.layout.learned], self.batch)
+            metrics = {"loss": loss, **measure()}
             by_slot = zip(self.layout.learned, gradients, strict=True)
             with torch.no_grad():
                 return _Outcome(

@@ -12,7 +12,7 @@ tensors, then the batch's. *Constants* are the other tensors that a step reads, 
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
@@ -27,7 +27,6 @@ from fedjob_client._vectorize.torch.program import Program, Ref
 from fedjob_client._vectorize.torch.recorder import Recorder
 from fedjob_client._vectorize.torch.refusals import refusal
 from fedjob_client._vectorize.torch.sampling import Sampling
-from fedjob_client._vectorize.torch.standard_steps import StandardStep
 from fedjob_client.errors import SettingsError
 from fedjob_client.torch._single_rows import SINGLE_VALUE
 from fedjob_client.torch._tensor_roles import _unread
@@ -46,8 +45,6 @@ class Recording:
     """Positions in `Reach.tensors`."""
     values: Sequence[Any] | None
     """The fingerprints of the constants, if the program depends on them."""
-    standard: StandardStep = field(default_factory=StandardStep)
-    """Knows whether the step runs none of the user's code."""
 
     def fits(self, reach: Reach) -> bool:
         """Return whether it holds for a trainer of the same shelf, whose constants may have other values."""

@@ -43,7 +43,7 @@ def check_trainer(trainer: Any, config: TrainConfig) -> None:
         raise refusal("splits_batches trains on several GPUs, and a group on one", "set gpus: 1")
     if config.proximal_mu and trainer.adds_proximal_term:
         raise refusal("adds_proximal_term is set, but only the default term of FedProx is vectorized")
-    if has_global_hooks():
+    if any(getattr(owner, name, None) for owner, name in _GLOBAL_HOOKS):
         raise refusal("a hook is registered for all modules or optimizers")
 
 
@@ -59,15 +59,5 @@ def check_layer(layer: Any) -> None:
 
 def check_parameters(parameters: Iterable[Any]) -> None:
     """Raise `SettingsError` if a parameter has a hook."""
-    if has_gradient_hooks(parameters):
+    if any(getattr(item, name, None) for item in parameters for name in _TENSOR_HOOKS):
         raise refusal("a parameter has a hook on its gradient")
-
-
-def has_global_hooks() -> bool:
-    """Return whether a hook is registered for all modules or optimizers."""
-    return any(getattr(owner, name, None) for owner, name in _GLOBAL_HOOKS)
-
-
-def has_gradient_hooks(tensors: Iterable[Any]) -> bool:
-    """Return whether a hook is registered on the gradient of any of some tensors."""
-    return any(getattr(item, name, None) for item in tensors for name in _TENSOR_HOOKS)

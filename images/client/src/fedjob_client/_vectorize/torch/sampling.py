@@ -23,14 +23,12 @@ class Sampling:
         self._uses = Counter[bytes]()
         self._clients: set[int] = set()
         self._round: int | None = None
-        self._is_new_round = False
         self._countdown = 0
         """Batches up to the one that was chosen for the current training."""
 
     def begin_training(self, client: int, round_number: int, batches: int) -> None:
         """Choose one of the next ``batches`` if the client or the round is new."""
-        self._is_new_round = round_number != self._round
-        is_new = client not in self._clients or self._is_new_round
+        is_new = client not in self._clients or round_number != self._round
         self._countdown = self._random.randint(1, batches) if is_new else 0
         self._clients.add(client)
         self._round = round_number
@@ -45,10 +43,6 @@ class Sampling:
         self._countdown -= 1
         is_chosen_batch = self._countdown == 0
         return is_chosen_batch or self.is_new(program) or self._random.random() < SHARE
-
-    def is_only_for_client(self, program: bytes) -> bool:
-        """Return whether the last batch was taken only because its client is new."""
-        return self._countdown == 0 and not self._is_new_round and not self.is_new(program)
 
     def forget_programs(self) -> None:
         """Treat all programs as new."""

@@ -173,16 +173,12 @@ class ClientSteps:
         if not program.is_skipped:
             self._check_slots(tuple(program.gradients))
             if self._library.sampling.takes(program.key):
-                self._compare(recording, batch, tensors, rows)
+                self._compare(recording, batch, rows)
         inputs = [*map(block_of, tensors), *map(self._constant, recording.constants), *map(_drawn, program.draws)]
         return Batch(program, inputs, rows, epoch)
 
-    def _compare(self, recording: Recording, batch: Any, tensors: list[Any], rows: int) -> None:
+    def _compare(self, recording: Recording, batch: Any, rows: int) -> None:
         library = self._library
-        is_only_for_client = library.sampling.is_only_for_client(recording.program.key)
-        if is_only_for_client and recording.standard.holds_for([*tensors, *self._reach.tensors]):
-            self._layout.check_loaded(self._trainer.model)  # the loader is still the user's code
-            return
         comparison = ReplayComparison(
             trainer=self._trainer,
             layout=self._layout,
