@@ -33,14 +33,6 @@ def checked_query(query: object) -> Query:
     """Return a query as every site gets it: its shape is a tuple, and its arrays are read-only copies in float64."""
     if not isinstance(query, Query):
         raise AlgorithmError(f"queries yielded {type(query).__name__}; yield Query(shape)")
-    shape = checked_shape(query)
-    arrays = {name: _read_only_copy(name, query.arrays[name]) for name in sorted(query.arrays)}
-    check_value_count(sum(array.size for array in arrays.values()))
-    return Query(shape, arrays, about=query.about)
-
-
-def checked_shape(query: Query) -> tuple[int, ...]:
-    """Check all of a query but the values of its arrays, and return the shape of its answer."""
     sizes = query.shape if isinstance(query.shape, tuple | list) else [query.shape]
     try:
         shape = tuple(map(index, sizes))
@@ -55,13 +47,11 @@ def checked_shape(query: Query) -> tuple[int, ...]:
         raise AlgorithmError(f"queries: the arrays of a query must be a dict with at most {MAX_QUERY_ARRAYS} entries")
     if not all(isinstance(text, str) and len(text) <= MAX_TEXT for text in (query.about, *unchecked)):
         raise AlgorithmError(f"queries: about and the names of arrays must be strings of at most {MAX_TEXT} characters")
-    return shape
-
-
-def check_value_count(count: int) -> None:
-    """Refuse a query with too many values in its arrays."""
+    arrays = {name: _read_only_copy(name, unchecked[name]) for name in sorted(unchecked)}
+    count = sum(array.size for array in arrays.values())
     if count > MAX_QUERY_VALUES:
         raise AlgorithmError(f"queries: the arrays of a query have {count} values; send at most {MAX_QUERY_VALUES}")
+    return Query(shape, arrays, about=query.about)
 
 
 def _read_only_copy(name: str, value: object) -> Array:

@@ -12,7 +12,7 @@ import numpy as np
 
 from fedjob_protocol._messages.query_api import VALUE_BYTES, Posed
 from fedjob_protocol._privacy.secure_api import Roster
-from fedjob_protocol._steps.queries import MAX_QUERY_VALUES, check_value_count, checked_shape
+from fedjob_protocol._steps.queries import MAX_QUERY_VALUES, checked_query
 from fedjob_protocol.algorithms import AlgorithmError, Query
 
 MAX_QUERY_BYTES: Final = VALUE_BYTES * MAX_QUERY_VALUES + (8 << 20)
@@ -51,21 +51,13 @@ def decode_query(data: bytes) -> tuple[Posed, Query | None]:
     num_values = sum(map(math.prod, posed.arrays.values()))
     if len(data) != offset + VALUE_BYTES * num_values:
         raise ValueError("its length is not that of its arrays")
+    arrays = {}
+    for name, shape in posed.arrays.items():
+        arrays[name] = np.frombuffer(data, "<f8", count=math.prod(shape), offset=offset).reshape(shape)
+        offset += arrays[name].nbytes
     if posed.shape is None:
         return posed, None
-    values = np.frombuffer(data[offset:], "<f8")  # read-only, and aligned since the slice is a copy
-    if not np.isfinite(values).all():
-        raise ValueError("one of its arrays is not finite")
-    arrays = {}
-    begin = 0
-    for name, shape in posed.arrays.items():
-        end = begin + math.prod(shape)
-        arrays[name] = values[begin:end].reshape(shape)
-        begin = end
-    query = Query(posed.shape, dict(sorted(arrays.items())), about=posed.about)
     try:
-        checked_shape(query)
-        check_value_count(num_values)
+        return posed, checked_query(Query(posed.shape, arrays, about=posed.about))
     except AlgorithmError as error:
         raise ValueError(str(error)) from None
-    return posed, query

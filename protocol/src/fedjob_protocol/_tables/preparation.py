@@ -8,7 +8,6 @@ which are normalised names: the same rows give the same bytes, however their fil
 """
 
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
 from typing import Annotated, Final, NamedTuple
 
 from pydantic import Field
@@ -133,9 +132,4 @@ class Preparation(Answer):
 def preparation_of(metadata: Mapping[str, str]) -> Preparation | None:
     """Return the preparation of a checkpoint, if it has one; raise `ValueError` if it is invalid."""
     text = metadata.get(PREPARATION_KEY)
-    return None if text is None else _parsed(text)
-
-
-@lru_cache(maxsize=1)  # all checkpoints of a job have the same
-def _parsed(text: str) -> Preparation:
-    return Preparation.model_validate_json(text)
+    return None if text is None else Preparation.model_validate_json(text)

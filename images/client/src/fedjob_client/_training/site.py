@@ -154,7 +154,7 @@ class ClientSite:
         """Restore the algorithm's state, and note the last round in which this client's answer counted."""
         base = self._base
         self._traits = algorithm.traits
-        model = self._cache.model(base.params, is_querying=self._is_querying)
+        model = Tensors.of(base.params)
         arrays = Tensors.of(base.arrays or {})
         state, counted_rounds = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
         self._counted_round = counted_rounds.get(self._index, 0)  # 0: in none so far

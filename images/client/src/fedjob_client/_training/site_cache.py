@@ -7,8 +7,6 @@ It is emptied when the *preparation* changes: the rules by which rows become the
 from collections.abc import MutableMapping
 from typing import Any
 
-from fedjob_client.trainer import Params
-from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._tables.preparation import Preparation
 
 
@@ -18,17 +16,8 @@ class SiteCache:
     def __init__(self) -> None:
         self._values: dict[str, Any] = {}
         self._preparation: Preparation | None = None
-        self._queried: tuple[Params, Tensors] | None = None
         self.is_used = False
         """True after a query or any access. A process with many clients then keeps this trainer loaded."""
-
-    def model(self, params: Params, *, is_querying: bool) -> Tensors:
-        """Return ``state.model``: one object for a round's queries and contribution, so it is parsed only once."""
-        queried_params, model = self._queried or (None, None)
-        if model is None or queried_params is not params:
-            model = Tensors.of(params)
-        self._queried = (params, model) if is_querying else None
-        return model
 
     def values(self, preparation: Preparation | None) -> MutableMapping[str, Any]:
         """Return the entries that were made under a preparation."""

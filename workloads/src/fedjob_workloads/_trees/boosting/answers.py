@@ -132,13 +132,12 @@ class Respondent:
             by_column = bins_of(self._table, self._preparation, bins, self._threads)
             self._partition = Partition(bins, by_column, self._forest.outputs)
             self._histogrammer = Histogrammer(bins, by_column)
-        self._partition.bins = bins  # the further queries of this round bring the same object, which spares comparing
         self._update_margins(question.base_margin)
         gradients = self._gradients_in(units)
         self._partition.follow(question.splits, self._threads)
         nodes = [(gradients.pairs[output], self._partition.rows_of((output, node))) for output, node in question.nodes]
         out = np.empty((len(nodes) * bins.cells + 1, 2), np.int64)
-        self._histogrammer.fill(nodes, out[:-1].reshape(-1, 2 * bins.cells), self._threads)
+        self._histogrammer.fill(nodes, out[:-1].reshape(-1, bins.cells, 2), self._threads)
         out[-1] = len(self._labels), gradients.excess
         return out
 

@@ -46,7 +46,6 @@ class Bins:
         self.levels = levels
         self.edge_counts = edge_counts
         self.edges = edges
-        self.most_edges = int(edge_counts.max(initial=0))
         value_bins = np.where(levels > 0, levels, edge_counts + 1)
         self.sizes = value_bins + 1  # the last bin is for missing values
         self.starts = offsets(self.sizes)

@@ -37,10 +37,7 @@ class _CountedRanges(NamedTuple):
 
 def sorted_keys(values: Array) -> Array:
     """At a site: return the keys of a column of float32, without its missing values."""
-    is_missing = np.isnan(values)
-    keys = _keys(values[~is_missing] if is_missing.any() else values)
-    keys.sort()
-    return keys
+    return np.sort(_keys(values[~np.isnan(values)]))
 
 
 def count_parts(keys: Array, prefixes: Array, shift: int) -> Array:
@@ -145,10 +142,8 @@ def _even_bin_size(rows: Array, bins: int) -> float:
 def _keys(values: Array) -> Array:
     """Return the key of each float32: flip all bits of a negative one, and only the sign of the others."""
     bits = (values + np.float32(0)).view(np.uint32)  # the sum turns -0 into 0
-    flipped = (bits.view(np.int32) >> 31).view(np.uint32)  # all ones if it is negative
-    flipped |= _SIGN
-    bits ^= flipped
-    return np.asarray(bits)
+    ones_if_negative = (bits.view(np.int32) >> 31).view(np.uint32)
+    return np.asarray(bits ^ (ones_if_negative | _SIGN))
 
 
 def _values(keys: Array) -> Array:

@@ -146,7 +146,7 @@ class _Growth:
             yield from self._descend(next_level)
 
     def _ask(self, nodes: list[NodeId]) -> Generator[Query, Array, Array]:
-        """Return the pooled histograms of some nodes, as ``(nodes, cells, 2)``, in the memory of the total."""
+        """Return the pooled histograms of some nodes, as ``(nodes, cells, 2)``."""
         # Halving a node's number gives its parent: 11 has the ancestors 5, 2 and 1.
         ancestors = {(output, node >> up) for output, node in nodes for up in range(1, node.bit_length())}
         total = yield Histograms(
@@ -160,7 +160,7 @@ class _Growth:
         rows, excess = total[-1].tolist()
         if excess or row_bits_for(rows) > self._units.row_bits:
             raise _UnitsExceeded(rows, excess)
-        histograms = total[:-1].reshape(len(nodes), -1, 2)
+        histograms = np.array(total[:-1]).reshape(len(nodes), -1, 2)
         first_column = histograms[:, : self._bins.starts[1]]  # the bins of any column have each row once
         for node_id, sums in zip(nodes, first_column.sum(axis=1).tolist(), strict=True):
             self._record_sums(node_id, NodeSums(*sums), rows)

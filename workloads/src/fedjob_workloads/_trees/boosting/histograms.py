@@ -9,7 +9,6 @@ with more bins than the stride *shifts* all later ones. A row's *slot* in a colu
 """
 
 from collections.abc import Sequence
-from itertools import accumulate
 
 import numpy as np
 
@@ -41,21 +40,21 @@ class Histogrammer:
             self._slots += padded_shifts.astype(self._slots.dtype)
 
         starts_in_table = stride * np.arange(columns) + column_shifts
-        self._spans = 2 * np.column_stack([starts_in_table, bins.sizes])
-        """For each column, its first integer in the table, and the number of its integers."""
+        self._cells = np.repeat(starts_in_table - bins.starts[:-1], bins.sizes) + np.arange(bins.cells)
+        """The place in the table of each cell of an answer."""
         self._table_size = stride * (columns + padding) + int(total_shift)
 
     def fill(self, nodes: Sequence[tuple[Array, Array]], out: Array, threads: int) -> None:
-        """Write each node's flat histogram to ``out``, given the pairs of all rows and the numbers of its own."""
+        """Write a histogram to ``out`` for each node, given as the pairs of all rows and the numbers of its own."""
         kernels = compiled()
         sizes = [len(rows) for _, rows in nodes]
-        starts = list(accumulate(sizes, initial=0))
+        starts = offsets(np.array(sizes)).tolist()
         total = sum(sizes)
         threads = useful_threads(threads, total)
 
         def add(share: slice) -> list[tuple[int, Array]]:
             """Sum a thread's share of all nodes' rows. Return the part of a node that another thread has begun."""
-            table = np.zeros(2 * self._table_size, np.int64)
+            table = np.zeros((self._table_size, 2), np.int64)
             remainders = []
             for node, (pairs, rows) in enumerate(nodes):
                 begin = max(share.start - starts[node], 0)
@@ -67,12 +66,10 @@ class Histogrammer:
                 if begin > 0:  # another thread writes to out[node]
                     histogram = np.empty_like(histogram)
                     remainders.append((node, histogram))
-                kernels.add_rows(self._slots, pairs, rows_in_share, table, self._spans, histogram)
+                kernels.add_rows(self._slots, pairs, rows_in_share, table, self._cells, histogram)
             return remainders
 
-        for node, size in enumerate(sizes):
-            if not size:  # no thread writes the histogram of a node without rows
-                out[node] = 0
+        out[[size == 0 for size in sizes]] = 0  # no thread writes the histogram of a node without rows
         for remainders in map_in_threads(add, even_slices(total, threads), threads):
             for node, histogram in remainders:
                 out[node] += histogram

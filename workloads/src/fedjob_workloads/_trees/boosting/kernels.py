@@ -23,7 +23,6 @@ from llvmlite import ir  # type: ignore[import-untyped]  # comes with Numba
 from numba import extending, types
 
 from fedjob_workloads._trees.boosting.arrays import Array
-from fedjob_workloads._trees.boosting.kernel_cache import load_directly
 
 u64: Final = np.uint64
 AHEAD: Final = 16
@@ -56,14 +55,8 @@ FIRST_WORD: Final = 4
 
 njit: Any = numba.njit
 intrinsic: Any = extending.intrinsic
+kernel = njit(nogil=True, cache=True, error_model="numpy", no_cfunc_wrapper=True)
 inlined = njit(error_model="numpy", no_cpython_wrapper=True, no_cfunc_wrapper=True, forceinline=True)
-
-
-def kernel(function: Any) -> Any:
-    """Compile a function at its first call, or load it from the cache."""
-    dispatcher = njit(nogil=True, cache=True, error_model="numpy", no_cfunc_wrapper=True)(function)
-    load_directly(dispatcher)
-    return dispatcher
 
 
 @intrinsic
@@ -246,8 +239,8 @@ def find_bins(values: Array, edges: Array, missing_bin: int, out: Array) -> None
 
 
 @kernel
-def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, spans: Array, out: Array) -> None:
-    """Add the pairs of some rows to a flat table of zeros, and move its ``spans`` to the flat ``out``.
+def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, places: Array, out: Array) -> None:
+    """Add the pairs of some rows to a table of zeros, and move some places of it to ``out``.
 
     A row and column have the place ``column * STRIDE + slots[row, column]``. A constant stride is part of the
     instruction, which saves a quarter of the time.
@@ -266,14 +259,12 @@ def add_rows(slots: Array, pairs: Array, rows: Array, table: Array, spans: Array
         while column < width:
             _add_four(table, column * STRIDE, slots, row * width + column, gradient, packed)
             column += 4
-    written = u64(0)
-    for span in range(len(spans)):
-        begin = u64(spans[span, 0])
-        size = u64(spans[span, 1])
-        for offset in range(size):
-            out[written + offset] = table[begin + offset]
-            table[begin + offset] = 0
-        written += size
+    for cell in range(len(places)):
+        place = u64(places[cell])
+        out[cell, GRADIENT] = table[place, GRADIENT]
+        out[cell, PACKED] = table[place, PACKED]
+        table[place, GRADIENT] = 0
+        table[place, PACKED] = 0
 
 
 @kernel
@@ -305,7 +296,7 @@ def add_leaves(rows: Array, bins: Array, goes_left: Array, left: float, right: f
 
 
 @kernel
-def best_split(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
+def best_split(
     cells: Array,
     starts: Array,
     gradient: int,
@@ -314,13 +305,8 @@ def best_split(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
     l2: float,
     min_rows: int,
     min_curvature: float,
-    lefts: Array,
-    scores: Array,
 ) -> tuple[float, int, int, int, int, int]:
     """Find the split of a node with the highest score, among those that leave enough rows and curvature on each side.
-
-    ``lefts``, of shape ``(2, bins)``, and ``scores`` are scratch space for the cuts of one column. Their sums, their
-    scores and the best of them each have a loop, so that the costly second one can use vectors.
 
     Returns:
         The score; the column, or -1; the first bin that goes right; 1 if missing values go left;
@@ -331,34 +317,22 @@ def best_split(  # noqa: PLR0913, PLR0917 - a kernel takes no objects
     for column in range(len(starts) - 1):
         first = starts[column]
         missing = starts[column + 1] - 1
-        cuts = missing - first
         # Missing values are tried on the left only if the node has some. `left` and `right` are sums of gradients.
         for missing_go_left in range(2 if cells[missing, PACKED] else 1):
-            running_gradient = missing_go_left * cells[missing, GRADIENT]
-            running_packed = missing_go_left * cells[missing, PACKED]
-            for cut in range(cuts):
-                lefts[GRADIENT, cut] = running_gradient
-                lefts[PACKED, cut] = running_packed
-                running_gradient += cells[u64(first + cut), GRADIENT]
-                running_packed += cells[u64(first + cut), PACKED]
-            better_cuts = 0
-            for cut in range(cuts):
-                left = float(lefts[GRADIENT, cut])
-                right = float(gradient - lefts[GRADIENT, cut])
-                left_packed = lefts[PACKED, cut]
+            left = missing_go_left * cells[missing, GRADIENT]
+            left_packed = missing_go_left * cells[missing, PACKED]
+            for cell in range(first, missing):
+                right = float(gradient - left)
                 right_packed = packed - left_packed
                 left_curvature = float(left_packed >> row_bits)
                 right_curvature = float(right_packed >> row_bits)
-                has_rows = min(left_packed & rows_mask, right_packed & rows_mask) >= min_rows
-                has_curvature = min(left_curvature, right_curvature) >= min_curvature
-                score = left * left / (left_curvature + l2) + right * right / (right_curvature + l2)
-                scores[cut] = score if has_rows & has_curvature else 0.0
-                better_cuts += scores[cut] > best[0]
-            if not better_cuts:
-                continue
-            for cut in range(cuts):
-                if scores[cut] > best[0]:
-                    best = (scores[cut], column, cut, missing_go_left, lefts[GRADIENT, cut], lefts[PACKED, cut])
+                fewest_rows = min(left_packed & rows_mask, right_packed & rows_mask)
+                if fewest_rows >= min_rows and min(left_curvature, right_curvature) >= min_curvature:
+                    score = float(left) * float(left) / (left_curvature + l2) + right * right / (right_curvature + l2)
+                    if score > best[0]:
+                        best = (score, column, cell - first, missing_go_left, left, left_packed)
+                left += cells[u64(cell), GRADIENT]
+                left_packed += cells[u64(cell), PACKED]
     return best
 
 

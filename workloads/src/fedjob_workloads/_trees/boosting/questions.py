@@ -14,7 +14,6 @@ classes. Sums are integers, and their *units* say which gradient the integer 1 s
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
-from itertools import accumulate
 from typing import Any, ClassVar, Final, Self, TypeAlias
 
 import numpy as np
@@ -44,12 +43,6 @@ def most_ranges(parameters: TreeParameters) -> int:
     return 2 * parameters.bins
 
 
-def _whole(name: str, values: list[float], allowed: range) -> list[int]:
-    whole = [int(value) for value in values if allowed.start <= value < allowed.stop]
-    require(whole == values, f"{name} is out of range")
-    return whole
-
-
 class _Reader:
     """Reads the arrays of a query, and refuses those with a wrong shape or with values out of range."""
 
@@ -60,30 +53,17 @@ class _Reader:
         self.is_first_round = not forest.rounds
 
     def numbers(self, name: str, shape: tuple[int, ...]) -> Array:
-        """Return an array; a first size of -1 stands for any."""
-        values = self._shaped(name, shape)
-        require(np.isfinite(values).all(), f"{name} is malformed")
-        return values
-
-    def _shaped(self, name: str, shape: tuple[int, ...]) -> Array:
+        """Return an array; -1 in its shape stands for any size."""
         require(name in self.arrays, f"it lacks {name}")
         values = np.asarray(self.arrays[name], dtype=np.float64)
-        expected = (*values.shape[:1], *shape[1:]) if shape[0] == -1 else shape
-        require(values.ndim == len(shape) and values.shape == expected, f"{name} is malformed")
+        fault = f"{name} is malformed"
+        require(values.ndim == len(shape), fault)
+        require(all(wanted in (-1, size) for wanted, size in zip(shape, values.shape, strict=True)), fault)
+        require(np.isfinite(values).all(), fault)
         return values
 
-    def rows(self, name: str, *columns: range) -> list[tuple[int, ...]]:
-        """Return a table of whole numbers, given the range of each column. For few, that is faster than `integers`."""
-        by_column = self._shaped(name, (-1, len(columns))).T.tolist()
-        checked = [_whole(name, values, allowed) for values, allowed in zip(by_column, columns, strict=True)]
-        return list(zip(*checked, strict=True))
-
-    def words(self, name: str, count: int) -> list[int]:
-        """Return the words of some sets of categories."""
-        return _whole(name, self._shaped(name, (count,)).tolist(), range(1 << WORD))
-
-    def integers(self, name: str, shape: tuple[int, ...], low: int, high: int) -> Array:
-        """Return an array of whole numbers. The limits are inclusive."""
+    def integers(self, name: str, shape: tuple[int, ...], low: Any, high: Any) -> Array:
+        """Return an array of whole numbers. The limits are inclusive, and may differ along its last axis."""
         values = self.numbers(name, shape)
         is_valid = (low <= values) & (values <= high) & (np.rint(values) == values)
         require(is_valid.all(), f"{name} is out of range")
@@ -251,9 +231,10 @@ class Histograms:
         forest = reader.forest
         bins = _read_bins(reader)
         last_node = (1 << reader.parameters.depth) - 1  # deeper nodes are leaves, which need no histogram
-        splits = _read_splits(reader, bins, last_node)
-        node_ids = reader.rows("nodes", range(forest.outputs), range(1, last_node + 1))
-        nodes = [(output, node) for output, node in node_ids]
+        last = (forest.outputs - 1, last_node)
+        splits = _read_splits(reader, bins, last)
+        node_ids = reader.integers("nodes", shape=(-1, 2), low=(0, 1), high=last)
+        nodes = [(output, node) for output, node in node_ids.tolist()]
         require(len(nodes) <= MAX_ASKED and len({*nodes}) == len(nodes), "it has too many nodes")
         require(all(_is_attached(node_id, splits) for node_id in nodes), "a node has no parent")
         units = Units(forest.class_count, reader.integer("row_bits", 1, MAX_ROW_BITS), reader.magnitude())
@@ -292,9 +273,8 @@ def _read_bins(reader: _Reader) -> Bins:
     forest = reader.forest
     most_edges = reader.parameters.bins - 1
     if not reader.is_first_round:
-        bins = bins_of_forest(forest)
-        require(bins.most_edges <= most_edges, "the model has more bins than the job")
-        return bins
+        require(forest.edge_counts.max() <= most_edges, "the model has more bins than the job")
+        return bins_of_forest(forest)
     counts = reader.integers("edge_counts", forest.levels.shape, 0, most_edges)
     with np.errstate(over="ignore"):
         edges = reader.numbers("edges", (-1,)).astype(np.float32)
@@ -302,18 +282,22 @@ def _read_bins(reader: _Reader) -> Bins:
     return Bins(forest.levels, counts, edges)
 
 
-def _read_splits(reader: _Reader, bins: Bins, last_node: int) -> dict[NodeId, Split]:
-    """Read the splits, given the highest node that may be asked for."""
-    parents = range(1, last_node // 2 + 1)
+def _read_splits(reader: _Reader, bins: Bins, last: NodeId) -> dict[NodeId, Split]:
+    """Read the splits, given the highest output and node that may be asked for."""
+    last_output, last_node = last
     # A row has the output, the node, the column, the first bin that goes right, and 1 if missing values go left.
-    rows = reader.rows("splits", range(reader.forest.outputs), parents, range(len(bins.levels)), range(255), range(2))
-    require(all(cut <= bins.edge_counts.item(column) for _, _, column, cut, _ in rows), "a split has no edge")
-    lengths = [words_for(bins.levels.item(column)) for _, _, column, _, _ in rows]
-    words = reader.words("sets", sum(lengths))
+    lowest = (0, 1, 0, 0, 0)
+    highest = (last_output, last_node // 2, len(bins.levels) - 1, 254, 1)
+    rows = reader.integers("splits", (-1, 5), lowest, highest)
+    columns = rows[:, 2]
+    cuts = rows[:, 3]
+    require((cuts <= bins.edge_counts[columns]).all(), "a split has no edge")
+    lengths = words_for(bins.levels[columns])
+    words = reader.integers("sets", shape=(int(lengths.sum()),), low=0, high=(1 << WORD) - 1).tolist()
 
     splits: dict[NodeId, Split] = {}
     begin = 0
-    for row, end in zip(rows, accumulate(lengths), strict=True):
+    for row, end in zip(rows.tolist(), lengths.cumsum().tolist(), strict=True):
         output, node, column, cut, missing_go_left = row
         node_id = (output, node)
         require(node_id not in splits and _is_attached(node_id, splits), "its splits are no tree")

@@ -5,9 +5,8 @@ release the GIL, so plain threads run them in parallel, each on its own rows.
 """
 
 import os
-from collections import deque
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from importlib import import_module
 from itertools import pairwise
@@ -19,7 +18,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 ROWS_PER_THREAD: Final = 30_000
-"""The fewest rows that pay for waking a thread."""
+"""The fewest rows that pay for starting a thread."""
 
 
 @cache
@@ -42,33 +41,8 @@ def even_slices(rows: int, parts: int) -> list[slice]:
 
 
 def map_in_threads(work: Callable[[Item], Result], items: Iterable[Item], threads: int) -> list[Result]:
-    """Return the results in order. The caller is one of the threads, and does all if the others find no free core."""
+    """Return the results in order. Unlike Numba's, the threads end with the call, so the process can still fork."""
     if threads == 1:
         return [work(item) for item in items]
-    pending = deque(enumerate(items))
-    results: dict[int, Result] = {}
-
-    def drain() -> None:
-        while True:
-            try:
-                position, item = pending.popleft()
-            except IndexError:
-                return
-            results[position] = work(item)
-
-    futures = [_pool(os.getpid()).submit(drain) for _ in range(threads - 1)]
-    try:
-        drain()
-    finally:
-        pending.clear()
-        started = [future for future in futures if not future.cancel()]
-        wait(started)  # also after an error, since they write to the caller's arrays
-    for future in started:
-        future.result()
-    return [results[position] for position in range(len(results))]
-
-
-@cache
-def _pool(_process: int) -> ThreadPoolExecutor:
-    """Return the threads of a process, which start on demand. A forked process inherits none, so it needs its own."""
-    return ThreadPoolExecutor(os.cpu_count(), thread_name_prefix="trees")
+    with ThreadPoolExecutor(threads, thread_name_prefix="trees") as pool:
+        return list(pool.map(work, items))

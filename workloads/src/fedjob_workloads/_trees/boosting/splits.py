@@ -66,8 +66,6 @@ class Splitter:
         """The cells that stand for a level of a category."""
         self._level_columns = np.repeat(np.arange(len(bins.sizes)), bins.sizes)[self._level_cells]
         """The column of each of these cells."""
-        most_bins = int(bins.sizes.max())
-        self._scratch = (np.empty((2, most_bins), np.int64), np.empty(most_bins))
 
     def cover(self, sums: NodeSums) -> float:
         """Return the sum of a node's curvatures."""
@@ -87,7 +85,7 @@ class Splitter:
             cells = cells.take(order, axis=0)
         limits = (self._l2, self._parameters.min_leaf_rows, self._min_curvature)
         score, column, cut, missing_go_left, left_gradient, left_packed = compiled().best_split(
-            cells, self._bins.starts, sums.gradient, sums.packed, units.row_bits, *limits, *self._scratch
+            cells, self._bins.starts, sums.gradient, sums.packed, units.row_bits, *limits
         )
         curvature = sums.packed >> units.row_bits
         unsplit_score = float(sums.gradient) * sums.gradient / (curvature + self._l2)
@@ -102,7 +100,7 @@ class Splitter:
         is_left_larger = units.rows(left.packed) >= units.rows(right.packed)
         first_cell = self._bins.starts[column]
         missing_cell = self._bins.starts[column + 1] - 1
-        packed_sums = cells[:, 1]
+        _, packed_sums = cells.T
         has_missing_values = packed_sums[missing_cell] != 0
         if not has_missing_values:
             missing_go_left = is_left_larger
