@@ -8,7 +8,6 @@ import importlib
 from typing import TYPE_CHECKING
 
 from fedjob_protocol._compat import old_names
-from fedjob_protocol._runtime.garbage import collector_paused
 
 __all__ = [
     "ClusterArguments",
@@ -104,7 +103,8 @@ else:
         if name == "__version__":
             return importlib.import_module("fedjob_protocol._codes.routes").__version__
         if name in __all__:
-            with collector_paused():
+            garbage = importlib.import_module("fedjob_protocol._runtime.garbage")
+            with garbage.collector_paused():
                 return getattr(importlib.import_module(_HOMES.get(name, "fedjob._errors")), name)
         return old_names.moved(__name__, name)
 

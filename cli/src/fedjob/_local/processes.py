@@ -27,7 +27,7 @@ BASE_SECONDS = 6 * 3600.0
 SURVEY = "fedjob_client._checks.survey_program"
 """The module that reads the files of all sites, for a draft or for ``fedjob survey``."""
 
-_waiting: dict[tuple[Path | str, ...], subprocess.Popen[str]] = {}
+_waiting: dict[tuple[str, ...], subprocess.Popen[str]] = {}
 """The processes of `started_early` that have no input yet, by their folder and command."""
 
 
@@ -59,7 +59,7 @@ def run_module(
     """
     command = module_command(module, *arguments)
     seconds = seconds or TASK_SECONDS
-    process = _waiting.pop((folder, *command), None) or _start(command, folder)
+    process = _waiting.pop((str(folder), *command), None) or _start(command, folder)
     with _killed_afterwards(process), observer().waiting(task):
         try:
             output, errors = process.communicate(text, timeout=seconds)
@@ -77,11 +77,11 @@ def started_early(module: str, folder: Path) -> Iterator[None]:
     The module must do nothing until it has read its standard input. It is killed if the block does not use it.
     """
     command = module_command(module)
-    key = (folder, *command)
+    key = (str(folder), *command)
     with ExitStack() as stack:
         with suppress(OSError):  # the block reports a wrong folder
             _waiting[key] = stack.enter_context(_killed_afterwards(_start(command, folder)))
-        stack.callback(_waiting.pop, key, None)
+        stack.callback(lambda: _waiting.pop(key, None))
         yield
 
 

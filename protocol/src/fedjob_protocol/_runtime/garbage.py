@@ -12,7 +12,8 @@ from contextlib import contextmanager
 def collector_paused() -> Iterator[None]:
     """Collect no cycles during a block of imports. A collector that was off stays off."""
     was_enabled = gc.isenabled()
-    gc.disable()
+    if was_enabled:  # otherwise another thread may be about to turn it on again
+        gc.disable()
     try:
         yield
     finally:
