@@ -33,6 +33,6 @@ class Plan:
     include: tuple[str, ...] = ()
     """Patterns of further files for the sites of a federation."""
     sends_code: bool | None = None
-    """Whether a federation's sites get the user's classes. Default: unless they all have them."""
+    """If true, a federation's sites get the user's classes. By default, they do unless all of them have these."""
     link: "HubLink | None" = None
     """The link to the hub of the job's federation; `checked` adds it."""
