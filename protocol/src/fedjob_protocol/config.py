@@ -9,12 +9,13 @@ clients. A *ledger* is a client's file of the privacy budget that it has spent.
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
-from pydantic import Field
+from pydantic import Field, Strict
 
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._records.local_baseline import BaselineConfig
 from fedjob_protocol._registry.algorithm_traits import parameters_for_sites, traits_of
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
+from fedjob_protocol._registry.references import SCRIPT_PATTERN
 from fedjob_protocol._tables.csv_columns import CsvColumns
 from fedjob_protocol._tables.fit import NEWTON
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
@@ -61,6 +62,11 @@ ONE_THREAD: Final = dict.fromkeys(
 """Environment variables of all programs: the last bits of results depend on the number of threads, and a process
 without other threads can be forked."""
 
+ScriptArguments = Annotated[tuple[Annotated[str, Strict(), Field(max_length=1024)], ...], Field(max_length=256)]
+"""The command line of a script, without its name."""
+TorchrunProcesses = Annotated[int, Whole(1, 64)]
+
+_TRAINER_PATTERN: Final = rf"^[A-Za-z_][\w.]*:[A-Za-z_][\w.]*$|{SCRIPT_PATTERN}"
 _PLAIN_UPDATES: Final = StrategySettings()
 """FedAvg, which stands for every strategy that needs only updates from the clients."""
 
@@ -184,10 +190,16 @@ class ClientConfig(Message):
     seed: int = Field(default=0, ge=0, le=2**63 - 1)
     model: ModelConfig
     data: DataConfig
-    trainer: Annotated[str, Field(pattern=r"^[A-Za-z_][\w.]*:[A-Za-z_][\w.]*$", max_length=253)] | None = None
-    """``package.module:Class``; absent: the built-in trainer for the model."""
+    trainer: Annotated[str, Field(pattern=_TRAINER_PATTERN, max_length=253)] | None = None
+    """``package.module:Class``, or the relative path of a script; absent: the built-in trainer for the model."""
     trainer_path: str | None = None
     """Folder to import `trainer` from."""
+    args: ScriptArguments = Field(default=(), exclude_if=lambda args: not args)
+    """For a script: its command-line arguments."""
+    torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)
+    """For a script: the number of processes that ``torchrun`` starts; absent: plain Python runs it."""
+    clients: int | None = Field(default=None, ge=1, le=1_000_000, exclude_if=is_absent)
+    """For a script: the number of client indices in the job."""
     device: Device = Device.AUTO
     model_file: str | None = None
     """Checkpoint to start with: served by ``/predict``, and uploaded by ``/v1/init`` if the job sets ``initFrom``."""

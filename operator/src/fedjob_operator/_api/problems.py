@@ -32,7 +32,7 @@ _PATTERNS: Final[Mapping[str, str]] = {
     DNS_1123_SUBDOMAIN: "a valid name of a Kubernetes object: lower-case letters, digits, dashes and dots",
     WORD_PATTERN: "letters, digits, dashes, underscores and dots, beginning and ending with a letter or digit",
     STRATEGY_PATTERN: "a name such as FedAvg, or of the form package.module:Class",
-    TRAINER_PATTERN: "of the form package.module:Class",
+    TRAINER_PATTERN: "of the form package.module:Class, or a script's relative path such as src/train.py, without ..",
     CONTROLLER_PATTERN: "of the form example.com/controller",
     QUANTITY_PATTERN: "a quantity such as 500Mi or 1Gi",
 }

@@ -43,7 +43,7 @@ from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig, ScriptArguments, TorchrunProcesses
 from fedjob_protocol.training import TrainingSettings
 from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole, is_absent
 
@@ -242,7 +242,14 @@ class ClientGroup(Message):
     """Container image of the clients. May be changed while the job is suspended. Default: the client image that is set
     in the Helm chart."""
     trainer: TrainerName | None = None
-    """Your own trainer as `package.module:Class`. Immutable. Default: the built-in one for `spec.model.name`."""
+    """Your own trainer: a class as `package.module:Class`, or the relative path of a training script such as
+    `train.py`. Immutable. Default: the built-in one for `spec.model.name`."""
+    args: ScriptArguments | None = Field(default=None, exclude_if=is_absent)
+    """Command-line arguments of the script in `trainer`, as strings. No shell reads them, and no variable in them is
+    replaced. Immutable. Default: none."""
+    torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)
+    """Run the script in `trainer` under torchrun, with this many processes for each client. Immutable. Default: plain
+    Python runs the script."""
     device: Device = Device.AUTO
     """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0

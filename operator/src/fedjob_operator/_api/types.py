@@ -24,6 +24,7 @@ from pydantic import (
 )
 
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
+from fedjob_protocol._registry.references import SCRIPT_PATTERN
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
 
 PERCENT_PATTERN: Final = r"^([1-9][0-9]?|100)%$"
@@ -151,9 +152,10 @@ DNS_1035 = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"
 """A DNS-1035 label: lower-case letters, digits and dashes, beginning with a letter and not ending with a dash."""
 DNS_1123_SUBDOMAIN = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
 """The name of most Kubernetes objects."""
-TRAINER_PATTERN = r"^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$"
+CLASS_PATTERN = r"^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$"
 """A class in a module: ``package.module:Class``."""
-STRATEGY_PATTERN = f"{WORD_PATTERN}|{TRAINER_PATTERN}"
+TRAINER_PATTERN = f"{CLASS_PATTERN}|{SCRIPT_PATTERN}"
+STRATEGY_PATTERN = f"{WORD_PATTERN}|{CLASS_PATTERN}"
 CONTROLLER_PATTERN = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?/[-A-Za-z0-9._/]+$"
 """The name of a controller under its domain, as in ``managedBy`` of a batch Job."""
 _RFC_3339 = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T")

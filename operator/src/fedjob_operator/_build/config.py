@@ -28,6 +28,7 @@ from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._records.local_baseline import BaselineConfig
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
@@ -90,6 +91,9 @@ def client_config(
         data=DataConfig(**{**dict(data), "partition": partition}),
         trainer=group.trainer,
         trainer_path=trainer_path if runs_own_code(spec, group) else None,
+        args=group.args or (),
+        torchrun_processes=group.torchrun_processes,
+        clients=len(client_indices(job.status.layout)) if is_script(group.trainer) else None,
         device=group.device,
         model_file=model_file,
         model_digest=model_digest,

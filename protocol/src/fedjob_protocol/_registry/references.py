@@ -1,7 +1,7 @@
-"""How a manifest names the user's algorithm, and how it declares its traits.
+"""How a manifest names the user's code, and how it declares the traits of an algorithm.
 
-The name is ``module:Class``. The *traits* are the facts by which the operator runs the algorithm. The manifest has to
-repeat them, since the operator never imports the class.
+The name is ``module:Class``; a trainer can also be a script, such as ``train.py``. The *traits* are the facts by which
+the operator runs an algorithm. The manifest has to repeat them, since the operator never imports the class.
 """
 
 import json
@@ -15,6 +15,13 @@ PATH_VARIABLE: Final = "FEDJOB_ALGORITHM_PATH"
 """Environment variable with the folders from which that module is imported."""
 NOT_INSTALLED: Final = 3
 """Exit code of the process that reads a class's traits, if a module is missing."""
+SCRIPT_PATTERN: Final = r"^([A-Za-z0-9_][-A-Za-z0-9_.]*/)*[A-Za-z0-9_][-A-Za-z0-9_.]*\.py$"
+"""The relative path of a script. No part begins with a dot or a dash, so it is never ``..`` or an option."""
+
+
+def is_script(reference: str | None) -> bool:
+    """Return whether a trainer is the path of a script, rather than ``module:Class`` or the built-in one."""
+    return reference is not None and reference.endswith(".py") and ":" not in reference
 
 
 def module_of(name: str) -> str | None:
