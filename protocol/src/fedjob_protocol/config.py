@@ -200,6 +200,8 @@ class ClientConfig(Message):
     """For a script: the number of processes that ``torchrun`` starts; absent: plain Python runs it."""
     clients: int | None = Field(default=None, ge=1, le=1_000_000, exclude_if=is_absent)
     """For a script: the number of client indices in the job."""
+    startup_seconds: int | None = Field(default=None, ge=1, exclude_if=is_absent)
+    """For a script: the job's time limit for its start. A member gets none, since a change would void its approval."""
     device: Device = Device.AUTO
     model_file: str | None = None
     """Checkpoint to start with: served by ``/predict``, and uploaded by ``/v1/init`` if the job sets ``initFrom``."""

@@ -79,6 +79,7 @@ def client_config(
     if not is_evaluator and data.partition is not None:
         partition = _partition(job, data.partition, group, index)
     hosted = hosted_clients(job, role, index) if as_host else None
+    is_member = group.external is not None and not is_evaluator
     return ClientConfig(
         job_uid=job.training_uid,
         job_name=job.metadata.name,
@@ -94,6 +95,7 @@ def client_config(
         args=group.args or (),
         torchrun_processes=group.torchrun_processes,
         clients=len(client_indices(job.status.layout)) if is_script(group.trainer) else None,
+        startup_seconds=spec.startup_deadline_seconds if is_script(group.trainer) and not is_member else None,
         device=group.device,
         model_file=model_file,
         model_digest=model_digest,

@@ -1,0 +1,49 @@
+"""Write and read the command by which a site knows a training script.
+
+Arguments can point a script at any file. So a site never allows a script by its name alone: it lists, approves and
+audits the *command*, such as ``train.py --lr 0.1`` or ``torchrun --nproc-per-node 2 train.py``. That text is quoted as
+for a shell, but no shell runs it.
+"""
+
+import re
+import shlex
+from typing import Final, NamedTuple
+
+from fedjob_protocol._registry.references import is_script
+from fedjob_protocol.config import ClientConfig
+
+_TORCHRUN: Final = re.compile(r"\s*torchrun\s+--nproc[-_]per[-_]node(?:=|\s+)([1-9][0-9]?)\s")
+
+
+class ScriptCommand(NamedTuple):
+    """A script, with all that a job says about its start."""
+
+    script: str
+    args: tuple[str, ...] = ()
+    torchrun_processes: int | None = None
+
+    @property
+    def text(self) -> str:
+        """The command in its one spelling: two commands are equal if their texts are."""
+        launcher = ["torchrun", "--nproc-per-node", str(self.torchrun_processes)] if self.torchrun_processes else []
+        return shlex.join([*launcher, self.script, *self.args])
+
+
+def parse_command(text: str) -> ScriptCommand:
+    """Read a command as a person writes it; raise `ValueError` if it is none."""
+    launcher = _TORCHRUN.match(text)
+    try:
+        words = shlex.split(text[launcher.end() :] if launcher else text)
+    except ValueError:
+        raise ValueError(f"{text!r} ends within a quotation; close it") from None
+    if not words or not words[0].endswith(".py"):
+        forms = "`train.py ARGUMENTS`, or `torchrun --nproc-per-node N train.py ARGUMENTS`"
+        raise ValueError(f"{text!r} does not begin with a Python file; write {forms}")
+    return ScriptCommand(words[0], tuple(words[1:]), int(launcher[1]) if launcher else None)
+
+
+def trainer_entry(config: ClientConfig) -> str | None:
+    """Return a job's own trainer as a site's policy has to list it: ``module:Class``, or a script's command."""
+    if config.trainer is None or not is_script(config.trainer):
+        return config.trainer
+    return ScriptCommand(config.trainer, config.args, config.torchrun_processes).text
