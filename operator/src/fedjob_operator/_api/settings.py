@@ -2,8 +2,9 @@
 
 from typing import Annotated, Literal
 
-from pydantic import Field
+from pydantic import Field, field_validator
 
+from fedjob_operator._api.common_metadata import CommonMetadata, refused_keys
 from fedjob_operator._api.types import ObjectName, Seconds, SecondsOrZero
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, FreeForm, Message, Whole
@@ -49,10 +50,14 @@ class JobSettings(Message):
     """Clients, evaluators and model servers."""
     client_torch: ImageSettings | None = None
     """Clients of pretrained models, or whose code imports PyTorch; ``None`` gives them the image of `client`."""
+    client_torch_cpu: ImageSettings | None = None
+    """Those of these clients that get no GPU; ``None`` gives them the image of `client_torch`."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
     """Aggregators."""
     template: FreeForm = Field(default={})
     """PodTemplateSpec merged over all pods; a container called ``client`` or ``aggregator`` over that one only."""
+    common_metadata: CommonMetadata | None = None
+    """Labels and annotations of all objects of jobs and hubs."""
     log_format: Literal["text", "json"] = "text"
     """Format of the pods' log lines."""
     fs_group: Annotated[int, Whole(0, MAX_SAFE_INTEGER)] | None = None
@@ -73,3 +78,12 @@ class JobSettings(Message):
     """Time that a finished job keeps its aggregator."""
     network: NetworkSettings | None = None
     """``None`` creates no NetworkPolicies."""
+    has_default_devices: bool = Field(default=False, exclude=True)
+    """True if a LimitRange gives each container a device. The operator sets this for each namespace."""
+
+    @field_validator("common_metadata")
+    @classmethod
+    def _check_keys(cls, common: CommonMetadata | None) -> CommonMetadata | None:
+        if problems := "; ".join(refused_keys(common)):
+            raise ValueError(problems)
+        return common

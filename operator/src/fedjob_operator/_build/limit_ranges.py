@@ -36,11 +36,13 @@ def within(settings: JobSettings, limit_ranges: Sequence[Document]) -> JobSettin
     items = [item for item in items if item.get("type") in ("Container", "Pod")]
     if not items:
         return settings
-    programs = {
+    defaults = [name for item in items for name in as_object(item.get("default"))]
+    update = {
+        "has_default_devices": any("/" in name for name in defaults),  # such as nvidia.com/gpu
         "client": _allowed_defaults(settings.client, items),
         "aggregator": _allowed_defaults(settings.aggregator, items),
     }
-    return settings.model_copy(update=programs)
+    return settings.model_copy(update=update)
 
 
 def _allowed_defaults(program: ProgramSettings, items: Sequence[Document]) -> ProgramSettings:
