@@ -77,6 +77,29 @@ _PARTITION: Final = (
     ),
 )
 
+_RESULTS: Final = (
+    Validation(rule=exactly_one(("url", "claimName")), message="needs exactly one of url and claimName"),
+    Validation(
+        rule=f"!has(self.url) || self.url.matches('^({'|'.join(SCHEMES)})://')",
+        message="must start with s3://, gs:// or az://",
+        field=".url",
+    ),
+    Validation(
+        rule="!has(self.secretName) || has(self.url)", message="is only for url", field=".secretName", reason=FORBIDDEN
+    ),
+    Validation(
+        rule="!has(self.path) || has(self.claimName)",
+        message="is only for claimName; a url includes its folder",
+        field=".path",
+        reason=FORBIDDEN,
+    ),
+    Validation(
+        rule="!has(self.path) || !self.path.matches('(^|/)[.][.](/|$)')",
+        message="must not have a part ..",
+        field=".path",
+    ),
+)
+
 _INIT_FROM: Final = (
     Validation(
         rule=exactly_one(("federatedJob", "claim", "file")),
@@ -353,6 +376,7 @@ RULES: Final[Mapping[str, tuple[Validation, ...]]] = MappingProxyType(
         "JobCheckpoint": _JOB_CHECKPOINT,
         "Partition": _PARTITION,
         "Privacy": _PRIVACY,
+        "Results": _RESULTS,
         "Storage": _STORAGE,
         "Strategy": _STRATEGY,
     }

@@ -16,7 +16,7 @@ from fedjob_operator._api.types import Document, Phase, dump
 ALWAYS: Final = re.compile(
     r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
     r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|clientGroups\[\d+\]\.replicas"
-    r"|clientGroups\[\d+\]\.external\.members|clientState)"
+    r"|clientGroups\[\d+\]\.external\.members|clientState|results)"
 )
 """Fields that may be changed at any time, within limits."""
 WHILE_SUSPENDED: Final = re.compile(
@@ -24,7 +24,7 @@ WHILE_SUSPENDED: Final = re.compile(
 )
 """Fields that describe pods, and may be changed while the job is suspended and has none."""
 _UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
-"""The fields of `ALWAYS` that reports describe. A finished job keeps their last values."""
+"""The fields of `ALWAYS` that reports describe. They keep the values that they have when the training ends."""
 _ABSENT: Final = object()
 
 
@@ -45,13 +45,16 @@ def checked_record(record: str) -> str:
     return record
 
 
-def spec_in_effect(record: str, edited: FederatedJobSpec, phase: Phase) -> tuple[FederatedJobSpec, tuple[str, ...]]:
+def spec_in_effect(
+    record: str, edited: FederatedJobSpec, phase: Phase, *, has_training_ended: bool = False
+) -> tuple[FederatedJobSpec, tuple[str, ...]]:
     """Return the accepted spec with the allowed edits, and the paths of the fields whose edits are ignored.
 
     Args:
         record: The text of ``status.acceptedSpec``.
         edited: The spec that the resource has now.
         phase: The phase in the status.
+        has_training_ended: Whether the job only waits for its results to be written.
     """
     if record == spec_record(edited):
         return edited, ()
@@ -59,6 +62,7 @@ def spec_in_effect(record: str, edited: FederatedJobSpec, phase: Phase) -> tuple
     merge = _Merge(
         may_change_pods=phase is Phase.SUSPENDED or accepted.suspend or edited.suspend,
         is_finished=phase in (Phase.COMPLETE, Phase.FAILED),
+        has_training_ended=has_training_ended,
         ignored=[],
     )
     document = merge.value("spec", dump(accepted), dump(edited))
@@ -71,6 +75,7 @@ class _Merge:
 
     may_change_pods: bool
     is_finished: bool
+    has_training_ended: bool
     ignored: list[str]
     """Collects the paths of the edits that are left out."""
 
@@ -89,6 +94,8 @@ class _Merge:
 
     def _is_allowed(self, path: str, accepted: object, edited: object) -> bool:
         if _UNTIL_THE_END.fullmatch(path):
+            return not self.is_finished and not self.has_training_ended
+        if path == "spec.results":
             return not self.is_finished
         if WHILE_SUSPENDED.fullmatch(path):
             # The API server refuses a visible edit unless the job is suspended. So if there is one, the job was

@@ -368,6 +368,23 @@ class ObjectStore(Message):
     """Secret whose keys become environment variables of clients, evaluator and servers, such as AWS_ACCESS_KEY_ID."""
 
 
+class Results(Message):
+    """Destination of the model, its card and the report. Set exactly one of url and claimName."""
+
+    url: Text | None = Field(default=None, min_length=1)
+    """A folder in an object store (s3://, gs://, az://). The job writes to its own subfolder, NAME-UID."""
+    secret_name: ObjectName | None = None
+    """With url: Secret whose keys, such as AWS_ACCESS_KEY_ID, become environment variables of the pod that writes.
+    Default: that pod's workload identity."""
+    claim_name: ObjectName | None = None
+    """An existing PersistentVolumeClaim in the same namespace."""
+    path: Text | None = Field(default=None, min_length=1)
+    """With claimName: a folder on the volume. The job writes to its own subfolder, NAME-UID. Default: the root."""
+    template: FreeForm | None = None
+    """PodTemplateSpec, merged strategically over the pod that writes; the container is called `results`. Default:
+    none."""
+
+
 class ClientState(Message):
     """The volumes for the state that clients keep between rounds."""
 
@@ -426,6 +443,9 @@ class FederatedJobSpec(Message):
     """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
+    results: Results | None = Field(default=None, exclude_if=is_absent)
+    """Destination of the model, its card and the report, which are written before the job is Complete. May be changed
+    or removed until then. Default: they stay on the aggregator's volume."""
     privacy: Privacy | None = None
     """TLS between pods, secure aggregation and differential privacy. Immutable. Default: none."""
     aggregator: Aggregator = Aggregator()

@@ -23,6 +23,7 @@ from fedjob_operator._api.types import (
     MetricName,
     NumClients,
     Phase,
+    ResultsState,
     RoundNumber,
     Text,
     Time,
@@ -40,6 +41,7 @@ MAX_RESTARTED = 1000
 MAX_WARNINGS = 35
 MAX_ENDED_PODS = 1000
 MAX_STOPPED_PODS = 5
+MAX_RESULTS_ORDINAL = 999_999
 MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
 MAX_JUDGEMENTS = 10
@@ -539,6 +541,42 @@ class Serving(Answer):
     """The served model: the best, or without an objective the newest."""
 
 
+class TrainingEnd(Answer):
+    """The end of a training whose results are not written yet."""
+
+    reason: Text
+    """Reason with which the job will be Complete."""
+    message: Text
+    """Message with which the job will be Complete."""
+    ended_at: Time
+    """Time at which the training ended."""
+
+
+class ResultsStatus(Answer):
+    """The folder of the job's results, and the progress of writing them."""
+
+    state: ResultsState
+    """Checking (a pod tests the destination), Pending (the training has not ended), Writing or Written."""
+    url: Path | None = None
+    """The job's folder in the object store."""
+    claim_name: Text | None = None
+    """The PersistentVolumeClaim."""
+    path: Path | None = None
+    """The job's folder on that claim."""
+    spec_digest: Digest
+    """Digest of the `spec.results` that this status describes."""
+    ordinal: Annotated[int, Whole(0, MAX_RESULTS_ORDINAL)] = 0
+    """Last number of the name of the pod that checks or writes. No other pod counts."""
+    failures: Counter = 0
+    """Number of pods in a row that have failed."""
+    problem: Text | None = None
+    """Cause of the last of these failures."""
+    retry_at: Time | None = None
+    """Earliest start of the next pod."""
+    training_end: TrainingEnd | None = None
+    """While Writing: how the training has ended."""
+
+
 class StandbyStatus(Answer):
     """A standby, as reported by the leader."""
 
@@ -664,6 +702,8 @@ class FederatedJobStatus(Answer):
     Fixed when the job is accepted, so that a new operator adds no claims to a running job."""
     privacy: PrivacyStatus | None = None
     """The budget of differential privacy; unset without it."""
+    results: ResultsStatus | None = Field(default=None, exclude_if=is_absent)
+    """With `spec.results`: the folder of the results, and whether they are written."""
     serving: Serving | None = None
     """The model servers; unset if none were requested."""
     aggregator: AggregatorStatus | None = None
@@ -691,3 +731,8 @@ class FederatedJobStatus(Answer):
         """Return whether the condition of a type is True."""
         condition = self.condition(kind)
         return condition is not None and condition.status is ConditionStatus.TRUE
+
+
+def training_end(status: FederatedJobStatus) -> TrainingEnd | None:
+    """Return how the training has ended, if the job only waits for its results to be written."""
+    return status.results.training_end if status.results else None

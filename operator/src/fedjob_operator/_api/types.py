@@ -122,6 +122,15 @@ class IntentState(StrEnum):
     EVALUATING = "Evaluating"
 
 
+class ResultsState(StrEnum):
+    """Stages of the delivery of a job's results."""
+
+    CHECKING = "Checking"
+    PENDING = "Pending"
+    WRITING = "Writing"
+    WRITTEN = "Written"
+
+
 class ConditionType(StrEnum):
     """Types of the conditions that the operator sets. There may be others in a status."""
 

@@ -8,7 +8,7 @@ from typing_extensions import override
 
 from fedjob_operator._api.accepted_spec import spec_in_effect
 from fedjob_operator._api.spec import FederatedJobSpec, _ListedSites
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import Counter, Label, ObjectName, Text, Time
 from fedjob_protocol.wire import Answer, Message
 
@@ -118,6 +118,11 @@ class FederatedJob(Message):
         job = cls.model_validate(document, by_alias=True, by_name=False)
         if job.status.accepted_spec is None:
             return job
-        spec, ignored_edits = spec_in_effect(job.status.accepted_spec, job.spec, job.status.phase)
+        spec, ignored_edits = spec_in_effect(
+            job.status.accepted_spec,
+            job.spec,
+            job.status.phase,
+            has_training_ended=training_end(job.status) is not None,
+        )
         job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
         return job.model_copy(update={"spec": spec})

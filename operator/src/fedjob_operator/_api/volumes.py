@@ -108,8 +108,7 @@ def holder_of(claim: Document) -> tuple[str, str]:
 
 
 def recorded_spec(spec: FederatedJobSpec) -> FederatedJobSpec:
-    """Return a spec without the templates of clients, which may be large or hold secrets."""
+    """Return a spec without ``results`` and the templates of clients, which may be large or hold secrets."""
     groups = tuple(group.model_copy(update={"template": None}) for group in spec.client_groups)
-    return spec.model_copy(
-        update={"client_groups": groups, "evaluation": spec.evaluation.model_copy(update={"template": None})}
-    )
+    evaluation = spec.evaluation.model_copy(update={"template": None})
+    return spec.model_copy(update={"client_groups": groups, "evaluation": evaluation, "results": None})

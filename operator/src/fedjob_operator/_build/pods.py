@@ -53,6 +53,7 @@ from fedjob_operator._build.pod_parts import (  # noqa: F401 - the constants are
 )
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.queues import queue_metadata
+from fedjob_operator._build.results_pod import results_pod_spec
 from fedjob_operator._build.state_volume import with_state_volume
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
@@ -91,6 +92,11 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         body = _aggregator(job, action.index, settings)
         template = job.spec.aggregator.template
         annotations = {READER_SECRET_ANNOTATION: secret_name(job, READER_SECRET)}
+    elif action.role is PodRole.RESULTS:
+        assert job.spec.results is not None
+        body = results_pod_spec(job, action.aggregator_url, settings)
+        template = job.spec.results.template
+        annotations = {}
     else:
         section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
         _check_gpus(section.gpus, section.template or {})
@@ -102,7 +108,7 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
     pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
-    if action.role is not PodRole.AGGREGATOR:
+    if action.role in (PodRole.CLIENT, PodRole.EVALUATOR):
         claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
         pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
     # Templates cannot change the identity and the owner of a pod.
@@ -181,16 +187,27 @@ def _with_templates(
         ValueError: The spec or the container of the program is missing, invalid or not allowed.
     """
     generated_container = spec["containers"][0]
-    generated_container["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
-    if has_tls(job.spec):
-        _require_tls(generated_container, serves=role != SERVER_ROLE)
+    if role != PodRole.RESULTS:  # that pod serves nothing, and has a reader's credentials
+        generated_container["env"] += credential_variables(job, role, index)
+        if has_tls(job.spec):
+            _require_tls(generated_container, serves=role != SERVER_ROLE)
+    generated_container["env"] += _log_variables(job, role, index, settings)
     pod, container = templated(spec, template, settings)
-    if job.spec.object_store and generated_container["name"] == CLIENT_CONTAINER:
+    if store_secret := _store_secret(job, role):
         # This comes after the templates, since their `envFrom` would replace ours.
-        secret = {"secretRef": {"name": job.spec.object_store.secret_ref.name}}
+        secret = {"secretRef": {"name": store_secret}}
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
     check_allowed(pod, job.metadata.namespace, settings)
     return pod
+
+
+def _store_secret(job: FederatedJob, role: str) -> str | None:
+    """Return the Secret with a pod's credentials for object stores. No trainer gets those for the results."""
+    if role == PodRole.RESULTS:
+        return job.spec.results.secret_name if job.spec.results else None
+    if role == PodRole.AGGREGATOR or job.spec.object_store is None:
+        return None
+    return job.spec.object_store.secret_ref.name
 
 
 def _require_tls(container: Document, *, serves: bool) -> None:

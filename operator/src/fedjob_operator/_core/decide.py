@@ -8,7 +8,7 @@ status and the actions, or ``None`` if it has no reason to hold the job up. The 
 
 1. `_decide_job`: a finished job only cleans up, and serves its model.
 2. `_decide_unfinished`: accept the spec, suspend or resume, and wait for the sites of a federation.
-3. `_train`: create and replace pods.
+3. `_train`: create and replace pods. After the last round, `_deliver` takes its place until the results are written.
 4. `_advance`: check the aggregator, and drive the current round.
 5. `_between_rounds`: complete the job, or write the intent of the next round: its number and its participants.
 
@@ -21,7 +21,7 @@ from datetime import datetime
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, traits
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.model_signatures import compare_announced
@@ -39,12 +39,21 @@ from fedjob_operator._core.lifecycle.acceptance import (
     status_error,
 )
 from fedjob_operator._core.lifecycle.continuation import begin_continuation, replay
+from fedjob_operator._core.lifecycle.delivery import (
+    as_complete,
+    check_destination,
+    follow_destination,
+    hold_completion,
+    without_writer,
+    write_results,
+)
 from fedjob_operator._core.lifecycle.failures import (
     active_limit,
     active_until,
     cause_of_loss,
     too_few_left,
     unrecoverable,
+    unusable_volume,
     waits_in_vain,
 )
 from fedjob_operator._core.lifecycle.finished import look_after, notify_members, wind_up, with_resume_hint
@@ -54,7 +63,7 @@ from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recor
 from fedjob_operator._core.scheduling.gpu_use import device_rechecks
 from fedjob_operator._core.scheduling.leadership import appointments, lead
 from fedjob_operator._core.scheduling.pods import listening, plan_pods, replace_uncallable
-from fedjob_operator._core.scheduling.readiness import observe
+from fedjob_operator._core.scheduling.readiness import observe, observe_aggregators
 from fedjob_operator._core.scheduling.replacements import with_replacements
 from fedjob_operator._core.scheduling.startup import (
     await_origin,
@@ -143,7 +152,7 @@ def _decide_job(context: Context) -> Step:
             return publish(context, step)
         return step.acting(*notify_members(context))
     step = _decide_unfinished(context).acting(*announcements(context))
-    status = _with_spec(job, step.status)
+    status = _with_spec(job, hold_completion(context, step.status))
     if is_finished(status):
         status = with_resume_hint(context, status)
     status = describe(job, status)
@@ -182,15 +191,25 @@ def _decide_unfinished(context: Context) -> Step:
     if is_suspended(status):
         return check_pods(context) or resume(context, accepted(context))
     context = _with_acceptance(context)
-    if status.start_time is None:
-        if context.seen.is_stopped:
-            return failed(context, status, Reason.STOPPED, "stopped by a request")
-        if status.startup and status.startup.retry_at:
-            return wait_to_retry(context, status.startup)
-        if waiting := await_origin(context):  # another job's checkpoint, which this one starts from
-            return waiting
+    if edited := follow_destination(context):
+        return edited
+    if training_end(status):
+        return _deliver(context)
+    if status.start_time is None and (waiting := _await_start(context)):
+        return waiting
     step = await_admission(context) or _train(with_admitted_members(context))
     return step.waking(finishing)
+
+
+def _await_start(context: Context) -> Step | None:
+    """Return the step of a job that has not started and may not create its pods yet; ``None`` if it may."""
+    status = context.status
+    if context.seen.is_stopped:
+        return failed(context, status, Reason.STOPPED, "stopped by a request")
+    if status.startup and status.startup.retry_at:
+        return wait_to_retry(context, status.startup)
+    # The origin is another job's checkpoint. It comes first, since the NetworkPolicy of the first pod has to name it.
+    return await_origin(context) or check_destination(context)
 
 
 def _with_acceptance(context: Context) -> Context:
@@ -252,6 +271,25 @@ def _train(context: Context) -> Step:
     return step.waking(context.pods.wake_at).waking(active_until(context, status))
 
 
+def _deliver(context: Context) -> Step:
+    """Run only the aggregators and the pod that writes the results."""
+    status = context.status
+    if context.seen.is_stopped:
+        return failed(context, status, Reason.STOPPED, "stopped by a request before the results were written")
+    context = replace(context, pods=plan_pods(without_writer(context)))
+    if failure := unusable_volume(context):
+        return failed(context, status, *failure)
+    waiting = _await_leader(context)
+    step = waiting or Step(status=status, actions=appointments(context) if context.has_standbys else ())
+    if is_finished(step.status):
+        return step
+    step = replace(step, status=observe_aggregators(context, step.status))
+    step = step.acting(*context.pods.actions).waking(context.pods.wake_at)
+    if status.federation is None:  # members need not wait for the destination
+        step = step.acting(*notify_members(replace(context, job=as_complete(context.job))))
+    return write_results(context, step, None if waiting else context.leader.url)
+
+
 def _takeover_until(context: Context) -> datetime | None:
     """Return until when an operator that took over a job waits for the first answers; ``None`` once it has them.
 
@@ -278,16 +316,10 @@ def _advance(context: Context) -> Step:
         return failed(context, status, *failure)
     if status.volume and status.volume.round is None:
         return replay(context, status.volume)  # read the rounds of the earlier job that this one continues
-    if context.has_standbys and (electing := lead(context)):
-        return electing
+    if leaderless := _await_leader(context):
+        return leaderless
     state = context.state
-    if state is None:
-        return Step(status=status)
-    if state.term > status.term or status.term < 1:
-        # Another operator claimed a later term, or the status is older than the aggregator's volume.
-        return Step(status=status.model_copy(update={"term": max(state.term, 0) + 1}))
-    if failure := contradiction(context, state):
-        return failed(context, status, *failure)
+    assert state is not None
     if status.volume and status.start_time is None:
         can_start, waits_until = may_start(context)
         return begin_continuation(context, can_start, waits_until)
@@ -302,6 +334,22 @@ def _advance(context: Context) -> Step:
     if waiting or step.status.current_round is not None:
         return step
     return _between_rounds(context, step)
+
+
+def _await_leader(context: Context) -> Step | None:
+    """Return the next step, or ``None`` once an aggregator leads whose record agrees with the status."""
+    status = context.status
+    if context.has_standbys and (electing := lead(context)):
+        return electing
+    state = context.state
+    if state is None:
+        return Step(status=status)
+    if state.term > status.term or status.term < 1:
+        # Another operator claimed a later term, or the status is older than the aggregator's volume.
+        return Step(status=status.model_copy(update={"term": max(state.term, 0) + 1}))
+    if failure := contradiction(context, state):
+        return failed(context, status, *failure)
+    return None
 
 
 def _between_rounds(context: Context, step: Step) -> Step:

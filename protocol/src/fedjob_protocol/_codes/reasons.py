@@ -69,7 +69,27 @@ class Reason(StrEnum):
     SUSPENDING = "Suspending", "`spec.suspend` is true; pods are being deleted."
     SUSPENDED = "Suspended", "`spec.suspend` is true and all pods are gone."
     RESUMED = "Resumed", "`spec.suspend` was set to false."
+    CHECKING_DESTINATION = (
+        "CheckingDestination",
+        "A pod tests whether it can write to `spec.results`, before the job's other pods start.",
+        "",
+        Trait.ROUTINE | Trait.BEFORE_PODS,
+    )
+    WRITING_RESULTS = "WritingResults", "The training has ended, and a pod writes to `spec.results`.", "", Trait.ROUTINE
+    WRITTEN = "Written", "The pod for `spec.results` has written its files, and ends.", "", Trait.REPORTED
     # Waiting
+    CANNOT_WRITE_RESULTS = (
+        "CannotWriteResults",
+        (
+            "The destination in `spec.results` refuses files, or the pod that writes them cannot run. A job that has "
+            "trained keeps its model and tries again; any other fails after `startupDeadlineSeconds`."
+        ),
+        (
+            "Correct the destination or its credentials, or change or remove `spec.results`. See "
+            "`fedjob logs NAME --role results`."
+        ),
+        Trait.BEFORE_PODS | Trait.REPORTED,
+    )
     WAITING_FOR_CLIENTS = (
         "WaitingForClients",
         (

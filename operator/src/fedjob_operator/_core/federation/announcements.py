@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
-from fedjob_operator._api.status import JobFederation
+from fedjob_operator._api.status import JobFederation, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._core.state.actions import Action, Announce, ShareCode, ShareReport
 from fedjob_operator._core.state.conditions import is_suspended
@@ -37,7 +37,9 @@ def announcements(context: Context) -> tuple[Action, ...]:
     analysis = context.seen.analysis
     if federation is None or analysis is None or federation.analysis is None:
         return ()
-    if is_suspended(context.status):
+    end = training_end(context.status)
+    is_delivery_slow = end is not None and context.now >= after(end.ended_at, REPORT_TIME)
+    if is_suspended(context.status) or is_delivery_slow:  # the sites are free for other jobs meanwhile
         action = _announce(context, JobState.PAUSED)
         return () if _answer(context, action) else (action,)
     if federation.analysis != analysis.digest:  # a changed analysis is stored in the status before it is announced

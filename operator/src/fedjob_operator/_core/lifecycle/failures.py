@@ -10,7 +10,7 @@ A member is a client that its site starts; it may refuse a job.
 from datetime import datetime
 
 from fedjob_operator._api.resolve import min_clients
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import ConditionType, OnQuorumLoss
 from fedjob_operator._core.state.clients import client_group, has_external
 from fedjob_operator._core.state.conditions import missing_clients, refusing_members
@@ -25,7 +25,6 @@ from fedjob_protocol._records.round_states import RoundState
 
 def unrecoverable(context: Context) -> tuple[Reason, str] | None:
     """Return reason and message if the job can never continue; ``None`` if it may."""
-    pods = context.pods
     until = active_until(context, context.status)
     if context.seen.is_stopped:
         return Reason.STOPPED, "stopped by a request"
@@ -33,11 +32,16 @@ def unrecoverable(context: Context) -> tuple[Reason, str] | None:
         return Reason.PRIVACY_BUDGET_TOO_SMALL, problem
     if until is not None and context.now >= until:
         return Reason.ACTIVE_DEADLINE_EXCEEDED, f"the job ran longer than {active_limit(context)} s"
-    for pod in pods.aggregators.values():
+    return unusable_volume(context) or _raised(context) or _too_many_unable(context) or _all_given_up(context)
+
+
+def unusable_volume(context: Context) -> tuple[Reason, str] | None:
+    """Return reason and message if an aggregator has ended because of its volume."""
+    for pod in context.pods.aggregators.values():
         # NO_MODEL has the reasons for which an aggregator's volume is of no use to this job.
         if pod.exit and pod.exit.reason in NO_MODEL and pod.phase is not PodPhase.READY:
             return pod.exit.reason, pod.exit.message
-    return _raised(context) or _too_many_unable(context) or _all_given_up(context)
+    return None
 
 
 def _too_many_unable(context: Context) -> tuple[Reason, str] | None:
@@ -63,6 +67,8 @@ def active_limit(context: Context) -> int | None:
 
 def active_until(context: Context, status: FederatedJobStatus) -> datetime | None:
     """Return the active deadline of the job, which is extended by the time it was suspended."""
+    if training_end(status):  # a failed job has no report, so a slow store would cost a result
+        return None
     limit = active_limit(context)
     waits_for_sites = status.federation is not None and status.federation.waiting_since is not None
     if limit is None or status.start_time is None or waits_for_sites:

@@ -21,6 +21,7 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
+from fedjob_operator._api.status import training_end
 from fedjob_operator._api.types import LateJoiners
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.on_demand_pods import plan_on_demand
@@ -88,7 +89,8 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     is_on_demand = has_on_demand_pods(job.spec)
     plan = plan_on_demand(context, inventory, asked) if is_on_demand else _plan_permanent(context, inventory)
     is_reading_kept_volume = job.status.volume is not None and job.status.volume.round is None
-    if is_reading_kept_volume:  # the earlier job may have left no round to train, so clients have to wait
+    # The earlier job of a kept volume may have left no round to train, so clients have to wait.
+    if is_reading_kept_volume or training_end(job.status):
         plan = PodPlan(slots=frozenset(slot for slot, state in inventory.items() if state.role is PodRole.AGGREGATOR))
     lost = frozenset(slot for slot, state in inventory.items() if state.is_lost)
     states = [state for slot, state in inventory.items() if slot in plan.slots]
@@ -313,7 +315,8 @@ def kept_pods(context: Context) -> frozenset[str]:
 
     Pods that the cluster has ended come last, since their logs explain nothing.
     """
-    failed = [pod for pod in context.seen.pods if pod.phase is PodPhase.EXITED and pod.role is not PodRole.AGGREGATOR]
+    roles = (PodRole.CLIENT, PodRole.EVALUATOR)
+    failed = [pod for pod in context.seen.pods if pod.phase is PodPhase.EXITED and pod.role in roles]
     newest = sorted(failed, key=lambda pod: (not is_excused(pod), pod.since, pod.incarnation), reverse=True)
     return frozenset(pod.incarnation for pod in newest[: context.platform.kept_pods])
 

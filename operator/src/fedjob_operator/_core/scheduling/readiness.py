@@ -20,7 +20,7 @@ from fedjob_operator._core.state.conditions import (
     with_counts,
 )
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.gpus import clients_on_cpu, missing_gpus
+from fedjob_operator._core.state.gpus import clients_on_cpu, count_gpus, missing_gpus
 from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -39,6 +39,13 @@ def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=now)
     holds, reason, message = _aggregator_condition(context)
     return set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=holds, now=now)
+
+
+def observe_aggregators(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status of a job that needs no clients any more, with its aggregators and the GPUs that it holds."""
+    status = status.model_copy(update={"aggregator": _aggregators(context, status), "gpus": count_gpus(context)})
+    holds, reason, message = _aggregator_condition(context)
+    return set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=holds, now=context.now)
 
 
 def _aggregators(context: Context, status: FederatedJobStatus) -> AggregatorStatus | None:

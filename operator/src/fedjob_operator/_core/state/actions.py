@@ -55,6 +55,8 @@ class CreatePod(_Keyed):
     """Identity of the group that a queue admits together."""
     follows_refusals: bool = False
     """True if nodes have refused all pods before it, so that it is the first to run."""
+    aggregator_url: str | None = None
+    """For the pod that writes the results: the aggregator that it reads them from."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,7 +18,7 @@ from fedjob_operator._api.resolve import (
     rounds_text,
     traits,
 )
-from fedjob_operator._api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary
+from fedjob_operator._api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary, training_end
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import ReadState
@@ -200,7 +200,9 @@ def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition |
             progressing and progressing.reason in BEFORE_PODS
         ):
             return progressing
-    kinds = (ConditionType.AGGREGATOR_READY, ConditionType.CLIENTS_READY)
+    kinds = [ConditionType.AGGREGATOR_READY]
+    if training_end(status) is None:  # afterwards the job needs no clients
+        kinds.append(ConditionType.CLIENTS_READY)
     unmet = [status.condition(kind) for kind in kinds if not status.holds(kind)]
     unready = [condition for condition in unmet if condition is not None]
     with_known_cause = [condition for condition in unready if condition.reason not in UNREADY]
@@ -214,7 +216,7 @@ def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition |
 
 def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condition: Condition) -> str:
     """Return the message of the decisive condition; a running job also reports problems with its clients."""
-    if phase is Phase.RUNNING:
+    if phase is Phase.RUNNING and training_end(status) is None:
         clients = status.condition(ConditionType.CLIENTS_READY)
         warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
         is_already_shown = clients is condition

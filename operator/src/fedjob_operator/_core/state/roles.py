@@ -9,3 +9,5 @@ class PodRole(StrEnum):
     AGGREGATOR = "aggregator"
     CLIENT = "client"
     EVALUATOR = "evaluator"
+    RESULTS = "results"
+    """A short-lived pod that tests ``spec.results`` or writes to it. It serves nothing, and has no slot."""
