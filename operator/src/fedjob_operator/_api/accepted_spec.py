@@ -16,7 +16,7 @@ from fedjob_operator._api.types import Document, Phase, dump
 ALWAYS: Final = re.compile(
     r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
     r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|clientGroups\[\d+\]\.replicas"
-    r"|clientGroups\[\d+\]\.external\.members|clientState|results)"
+    r"|clientGroups\[\d+\]\.external\.members|clientState|commonMetadata|results)"
 )
 """Fields that may be changed at any time, within limits."""
 WHILE_SUSPENDED: Final = re.compile(

@@ -9,6 +9,7 @@ from typing import Annotated, Final
 from pydantic import Field, field_serializer
 from typing_extensions import override
 
+from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.types import (
     MAX_GROUPS,
     Bool,
@@ -468,6 +469,9 @@ class FederatedJobSpec(Message):
     ttl_seconds_after_finished: SecondsOrZero | None = None
     """Delete the job this many seconds after it has finished. May be changed. Default: `jobs.ttlSecondsAfterFinished`
     of the Helm chart, which keeps jobs unless an administrator changes it."""
+    common_metadata: CommonMetadata | None = None
+    """Labels and annotations of every object of the job, in addition to `jobs.commonMetadata` of the Helm chart. May be
+    changed, which affects the objects that are created afterwards. Default: none."""
     managed_by: ControllerName | None = None
     """Controller of the job, as in a batch Job: the operator ignores jobs of other controllers, such as
     kueue.x-k8s.io/multikueue. Immutable. Default: fedjob.dev/operator."""

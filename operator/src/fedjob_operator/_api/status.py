@@ -610,6 +610,8 @@ class Images(Answer):
     """Default image of the clients."""
     client_torch: Text | None = None
     """Default image of the clients whose code needs PyTorch."""
+    client_torch_cpu: Text | None = None
+    """Default image of the clients that need PyTorch and get no GPU. If it is absent, they have that of clientTorch."""
     aggregator: Text | None = None
     """Image of the aggregator."""
 

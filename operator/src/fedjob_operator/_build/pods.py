@@ -23,6 +23,7 @@ from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, cr
 from fedjob_operator._build.claims import STATE_VOLUME, client_claims
 from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, code_volumes
 from fedjob_operator._build.config import client_config, ledger_variables, server_config
+from fedjob_operator._build.cpu_image import use_cpu_image
 from fedjob_operator._build.disruption import spreading
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
@@ -197,6 +198,7 @@ def _with_templates(
         # This comes after the templates, since their `envFrom` would replace ours.
         secret = {"secretRef": {"name": store_secret}}
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
+    use_cpu_image(job, index, pod, template, settings)
     check_allowed(pod, job.metadata.namespace, settings)
     return pod
 

@@ -151,6 +151,8 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     needs_torch = (job.spec.code and job.spec.code.torch) or rules_of(job.spec).uses_torch
     if images and torch and needs_torch:
         images = images.model_copy(update={"client_torch": torch.image})
+        if torch_cpu := platform.jobs.client_torch_cpu:
+            images = images.model_copy(update={"client_torch_cpu": torch_cpu.image})
     update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
     if lacks_images and keeps_sealed_updates(job.spec):  # clients get claims for their updates in secure aggregation
         update["keeps_sealed_updates"] = True
