@@ -54,8 +54,10 @@ class JobSettings(Message):
     """Those of these clients that get no GPU; ``None`` gives them the image of `client_torch`."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
     """Aggregators."""
+    results: ImageSettings = ImageSettings(image=f"fedjob.invalid/server:{__version__}")
+    """Pods that deliver the results of a job."""
     template: FreeForm = Field(default={})
-    """PodTemplateSpec merged over all pods; a container called ``client`` or ``aggregator`` over that one only."""
+    """PodTemplateSpec merged over all pods; a container with the name of one of our programs over that one only."""
     common_metadata: CommonMetadata | None = None
     """Labels and annotations of all objects of jobs and hubs."""
     log_format: Literal["text", "json"] = "text"

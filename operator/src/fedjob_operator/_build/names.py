@@ -30,6 +30,7 @@ SERVER_ROLE: Final = "server"
 CLIENT_CONTAINER: Final = "client"
 """Name of the container of clients and evaluators; templates refer to it."""
 AGGREGATOR_CONTAINER: Final = "aggregator"
+RESULTS_CONTAINER: Final = "results"
 TOKEN_KEY: Final = "token"  # noqa: S105 - the key's name
 """Key in Secrets that users read or write."""
 UID_CHARACTERS: Final = 8

@@ -15,6 +15,7 @@ from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
     AGGREGATOR_CONTAINER,
     CLIENT_CONTAINER,
+    RESULTS_CONTAINER,
 )
 from fedjob_protocol._codes.routes import METRICS_PORT, READY_PATH
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
@@ -161,12 +162,12 @@ def _literal(variable: Document) -> Document:
 
 
 def _chart_template(container: str, settings: JobSettings) -> Document:
-    """Return the template of all jobs, without the container of the other program."""
+    """Return the template of all jobs, without the containers of the other programs."""
     template = dict(settings.template)
     spec: Any = template.get("spec")
     if isinstance(spec, dict) and isinstance(spec.get("containers"), list):
-        (other,) = {CLIENT_CONTAINER, AGGREGATOR_CONTAINER} - {container}
-        containers = [item for item in spec["containers"] if as_object(item).get("name") != other]
+        others = [name for name in (CLIENT_CONTAINER, AGGREGATOR_CONTAINER, RESULTS_CONTAINER) if name != container]
+        containers = [item for item in spec["containers"] if as_object(item).get("name") not in others]
         template["spec"] = {**spec, "containers": containers}
     return template
 
