@@ -16,7 +16,7 @@ from tests.support.expansion import expand
 
 Document = dict[str, Any]
 
-MODULES = {"aggregator": "fedjob_aggregator", "client": "fedjob_client"}
+MODULES = {"aggregator": "fedjob_aggregator", "client": "fedjob_client", "results": "fedjob._delivery"}
 """The program of a container, by the container's name."""
 KEPT_VARIABLES = ("PATH", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "SYSTEMROOT")
 MESSAGE_BYTES = 4096
@@ -75,6 +75,11 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
     """
     values = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
     declared: dict[str, str] = {}
+    for reference in _whole_secrets(container):
+        if reference["name"] not in secrets and not reference.get("optional"):
+            raise MissingReferenceError(f'secret "{reference["name"]}" not found')
+        data = secrets.get(reference["name"], {}).get("data", {})
+        declared |= {name: base64.b64decode(value).decode() for name, value in data.items()}
     for item in container.get("env", []):
         declared[item["name"]] = expand(item["value"], declared) if "value" in item else _value(item, secrets)
     values |= {name: sandbox.localised(value) for name, value in declared.items()}
@@ -94,7 +99,11 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
 def secret_names(container: Document) -> set[str]:
     """Secrets that a container's environment refers to."""
     references = (item.get("valueFrom", {}).get("secretKeyRef") for item in container.get("env", []))
-    return {reference["name"] for reference in references if reference}
+    return {reference["name"] for reference in (*references, *_whole_secrets(container)) if reference}
+
+
+def _whole_secrets(container: Document) -> list[Document]:
+    return [item["secretRef"] for item in container.get("envFrom", []) if "secretRef" in item]
 
 
 def _value(item: Document, secrets: dict[str, Document]) -> str:

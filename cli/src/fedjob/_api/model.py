@@ -24,7 +24,7 @@ from fedjob._results.adapter import adapter_bytes, is_adapter_file, write_config
 from fedjob._results.card import card_inputs, model_card, own_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
 from fedjob._results.own_model import read_own_model, wanted_model
-from fedjob._results.source import Source
+from fedjob._results.source import ResultSource, Source
 from fedjob._results.workload import FileFormat, FolderFormat, export_of, workload_formats
 from fedjob_protocol._numerics.tensors import decode, sha256_of
 from fedjob_protocol._storage.own_model import OwnModel
@@ -40,7 +40,7 @@ class Model(Mapping[str, NDArray[Any]]):
     digest: str
     """SHA-256 of its checkpoint; for a personal model, of the file that `save` writes as safetensors."""
 
-    def __init__(self, source: Source, which: str | None) -> None:
+    def __init__(self, source: ResultSource, which: str | None) -> None:
         self._job = source.load()
         check_has_model(source, self._job)
         continues_volume = self._job.status.volume is not None

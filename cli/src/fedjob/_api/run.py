@@ -56,7 +56,7 @@ from fedjob_protocol.wire import printable_lines
 if TYPE_CHECKING:
     from fedjob._engine.runner import Runner
 
-ROLES: Final = ("client", "aggregator", "evaluator", "server")
+ROLES: Final = ("client", "aggregator", "evaluator", "server", "results")
 Start: TypeAlias = Callable[[Plan], "Runner"]
 
 
@@ -252,8 +252,9 @@ class Run:
     def logs(self, *, role: str | None = None, index: int | None = None, tail: int = 100) -> Logs:
         """Return the last `tail` lines of each program, or all with -1.
 
-        `role` is `client`, `aggregator`, `evaluator` or `server`. Clients that share a process (`clientsPerPod`) share
-        a log. For a deleted pod, the operator has saved at most 200 lines. If there is no log, a warning says why.
+        `role` is `client`, `aggregator`, `evaluator`, `server` or `results`. Clients that share a process
+        (`clientsPerPod`) share a log. For a deleted pod, the operator has saved at most 200 lines. If there is no log,
+        a warning says why.
         """
         lines = self.iter_logs(role=role, index=index, tail=tail, follow=False)
         return Logs(printable_lines("\n".join(map(str, lines))))

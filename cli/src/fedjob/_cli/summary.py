@@ -9,6 +9,7 @@ from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
+from fedjob._results.description import results_line
 from fedjob._results.loading import loading_lines
 from fedjob._results.models import best_round
 from fedjob._results.report import read_report
@@ -32,6 +33,8 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     status = job.status
     has_failed = job.status.phase is Phase.FAILED
     lines = [f"{status.phase}: {status.message} ({seconds:.1f} s)"]
+    if not has_failed and (results_folder := results_line(job)):
+        lines.append(f"results: {results_folder}")
     if privacy := privacy_line(job):
         lines.append(f"privacy: {privacy}")
     if not has_failed and (comparison := baseline_line(job)):

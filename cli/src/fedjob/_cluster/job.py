@@ -9,7 +9,7 @@ import math
 import shlex
 import time
 from base64 import b64decode
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -56,6 +56,22 @@ def _is_ready(pod: Document) -> bool:
     conditions = pod.get("status", {}).get("conditions", [])
     is_ready = any(item["type"] == "Ready" and item["status"] == "True" for item in conditions)
     return is_ready and "deletionTimestamp" not in pod["metadata"]
+
+
+def paged_rounds(read: Callable[[str], bytes], since: int = 0, limit: int | None = None) -> list[RoundRecord]:
+    """Return an aggregator's round log; ``read`` returns its answer at a path."""
+    records: list[RoundRecord] = []
+    for _ in range(MAX_PAGES):
+        raw = read(f"{routes.ROUNDS_PATH}?since={since}&limit={limit or PAGE_ROUNDS}")
+        try:
+            page = RoundLog.model_validate_json(raw)
+        except ValidationError as error:
+            raise ClusterError(f"the round log cannot be read: {error.error_count()} problems") from error
+        records += page.rounds
+        if limit or not page.more or not page.rounds:
+            break
+        since = records[-1].round + 1
+    return records
 
 
 class ClusterJob:
@@ -168,18 +184,7 @@ class ClusterJob:
 
     def rounds(self, job: FederatedJob, since: int = 0, limit: int | None = None) -> list[RoundRecord]:
         """Read the round log, from a round on: all of it, or at most ``limit`` rounds."""
-        records: list[RoundRecord] = []
-        for _ in range(MAX_PAGES):
-            raw = self._read(job, f"{routes.ROUNDS_PATH}?since={since}&limit={limit or PAGE_ROUNDS}")
-            try:
-                page = RoundLog.model_validate_json(raw)
-            except ValidationError as error:
-                raise ClusterError(f"the round log cannot be read: {error.error_count()} problems") from error
-            records += page.rounds
-            if limit or not page.more or not page.rounds:
-                break
-            since = records[-1].round + 1
-        return records
+        return paged_rounds(lambda path: self._read(job, path), since, limit)
 
     def failures(self, job: FederatedJob) -> list[LoggedFailure]:
         """Return the last failures of clients; none without an aggregator."""

@@ -8,14 +8,16 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 import aiohttp
 
-from fedjob._errors import FedjobError
+from fedjob._errors import FedjobError, StorageError
 from fedjob._local.folder import RUNS, RunFolder
+from fedjob._observer import observer
 from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._adapters.local import JobFile, LocalPods, LocalSettings
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import Direction, Observed
@@ -25,6 +27,9 @@ from fedjob_protocol._runtime.process import utc_now
 
 if TYPE_CHECKING:
     from fedjob._engine.federation import HubLink
+
+MAX_WRITER_FAILURES: Final = 3
+"""Failed attempts at writing to ``spec.results`` after which a run is interrupted."""
 
 
 class Directing(Protocol):
@@ -47,6 +52,19 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
     return uvloop.new_event_loop
 
 
+def _check_delivery(status: FederatedJobStatus, before: FederatedJobStatus, folder: Path) -> None:
+    """Interrupt a run that cannot write its results: new credentials need a new process. It can be resumed."""
+    results = status.results
+    if results is None or before.results is None:
+        return
+    has_failed_again = results.failures > before.results.failures
+    if has_failed_again and results.failures >= MAX_WRITER_FAILURES:
+        remedy = (
+            f"The training is kept. Correct spec.results or the credentials, then: {observer().continuation(folder)}"
+        )
+        raise StorageError(f"cannot write the results: {results.problem}", remedy=remedy)
+
+
 async def execute(
     settings: LocalSettings,
     on_change: OnChange,
@@ -67,9 +85,14 @@ async def execute(
         link: The connection to the server of the job's federation, its hub.
 
     Raises:
-        FedjobError: If the file of the job disappears.
+        FedjobError: If the file of the job disappears, or ``spec.results`` keeps refusing the results.
     """
     folder = RunFolder(settings.folder)
+
+    def on_status(job: FederatedJob, before: FederatedJobStatus) -> None:
+        on_change(job, before)
+        _check_delivery(job.status, before, folder.path)
+
     pods = LocalPods(settings, clock=utc_now)
     connector = aiohttp.TCPConnector(limit=0, keepalive_timeout=60)
     async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
@@ -80,7 +103,7 @@ async def execute(
             programs=HttpPrograms(session, job_key=settings.job_key),
             hub=hub,
             clock=utc_now,
-            on_change=on_change,
+            on_change=on_status,
             platform=replace(LOCAL, fails_at_once=True),  # the user is there to correct the mistake
         )
         pods.on_event = reconciler.wake
@@ -96,7 +119,7 @@ async def execute(
         try:
             async with background(stop(), "stop"):
                 job = await reconciler.run()
-        except asyncio.CancelledError:
+        except (asyncio.CancelledError, StorageError):
             if hub:  # so that the sites see the job as paused, and not as active
                 await hub.pause(folder.load())
             raise

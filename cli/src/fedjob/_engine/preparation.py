@@ -16,7 +16,7 @@ from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
 from fedjob_operator._adapters.local import JobFile
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.acceptance import layout_problems
@@ -130,6 +130,11 @@ def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
         if packed_like(wanted, job).spec != job.spec:
             observer().notify("note: the run has ended, so the changes of the manifest have no effect")
         return job
+    if training_end(job.status):
+        spec = job.spec.model_copy(update={"results": wanted.spec.results})
+        if packed_like(wanted, job).spec != spec:
+            observer().notify("note: the training has ended, so only a change of spec.results has an effect")
+        wanted = wanted.model_copy(update={"spec": spec})
     if wanted.spec.rounds != job.spec.rounds:
         observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {wanted.spec.rounds}")
     if packing_of(wanted.spec) != packing_of(job.spec):  # `overdue` and `replaced` refer to the former processes

@@ -1,4 +1,4 @@
-"""Send single HTTP requests to fedjob's own processes on this machine, such as an aggregator or a model server."""
+"""Send single HTTP requests to fedjob's own programs, such as an aggregator or a model server."""
 
 import json
 from collections.abc import Mapping
@@ -15,13 +15,14 @@ ANSWER_SECONDS = 120.0
 BLOCK_BYTES = 1 << 20
 
 
-async def request(
+async def request(  # noqa: PLR0913 - the parts of a request
     url: str,
     program: str,
     *,
     socket: Path | None = None,
     method: str = "POST",
     headers: dict[str, str] | None = None,
+    authority: str | None = None,
     body: Any = None,
     files: Mapping[str, bytes] | None = None,
     on_bytes: OnBytes = lambda _received, _expected: None,
@@ -36,6 +37,7 @@ async def request(
         socket: Unix socket to connect to, instead of the host of the URL.
         method: Method of a request with a body or files; without them it is GET.
         headers: Further headers.
+        authority: For the URL of a pod with TLS: the certificate of its job's authority.
         body: The body, which is sent as JSON.
         files: Files by name, which are sent as a form instead of a body.
         on_bytes: Called while the answer arrives.
@@ -45,6 +47,8 @@ async def request(
     """
     import aiohttp  # noqa: PLC0415 - large, and most commands do not need it
 
+    from fedjob_protocol._privacy.tls import verified  # noqa: PLC0415 - like aiohttp
+
     connector = aiohttp.UnixConnector(str(socket)) if socket else None
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=ANSWER_SECONDS, sock_read=ANSWER_SECONDS)
     headers = {"Accept-Encoding": "identity", **(headers or {})}
@@ -53,12 +57,11 @@ async def request(
     for name, content in (files or {}).items():
         form.add_field("file", content, filename=name)
     is_loopback = url.startswith((f"https://{HOST}:", "https://[::1]:"))
+    target: dict[str, Any] = verified(url, authority) if authority else {"url": url, "ssl": not is_loopback}
     try:
         async with (
             aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
-            session.request(
-                method, url, headers=headers, json=body, data=form if files else None, ssl=not is_loopback
-            ) as response,
+            session.request(method, **target, headers=headers, json=body, data=form if files else None) as response,
         ):
             received = bytearray()
             async for block in response.content.iter_chunked(BLOCK_BYTES):

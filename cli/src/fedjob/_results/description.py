@@ -27,8 +27,9 @@ from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
-from fedjob_operator._api.status import Summary
-from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase
+from fedjob_operator._api.results import folder_text
+from fedjob_operator._api.status import Summary, training_end
+from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase, ResultsState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.local_baseline import baseline_line
 from fedjob_operator._core.scheduling.disruptions import stop_message, stop_verdict
@@ -115,7 +116,7 @@ def description(
         remedy = remedy or _slow_remedy(job, target, now)
     elif not remedy:
         remedy = _next_step(job, target)
-    if is_running and status.phase in WITH_CLIENTS:
+    if is_running and _needs_clients(job):
         cause, remedy = with_disruptions(job, cause, remedy)
     is_worth_a_report = bool(status.survey or status.local_baseline)
     if is_worth_a_report and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
@@ -193,7 +194,7 @@ def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
     status = job.status
     if (gpu_use := status.condition(ConditionType.GPUS_USED)) and gpu_use.reason == Reason.GPU_UNUSED:
         yield Reason.GPU_UNUSED, gpu_use.message
-    clients = status.condition(ConditionType.CLIENTS_READY) if status.phase in WITH_CLIENTS else None
+    clients = status.condition(ConditionType.CLIENTS_READY) if _needs_clients(job) else None
     if clients and clients.reason == Reason.CLIENTS_READY:
         _ready_count, _, missing = clients.message.partition("; ")
         if missing:
@@ -365,6 +366,20 @@ def _verdicts(job: FederatedJob) -> list[str]:
     return [f"{names}: {verdict}" for verdict, names in by_finding(pairs).items()]
 
 
+def results_line(job: FederatedJob) -> str:
+    """Name the folder of a job's results, and say so if they are not there; empty without a destination."""
+    results = job.status.results
+    if results is None:
+        return ""
+    if results.state is ResultsState.WRITTEN:
+        return folder_text(results)
+    return f"{folder_text(results)} (not written{'' if is_finished(job.status) else ' yet'})"
+
+
+def _needs_clients(job: FederatedJob) -> bool:
+    return job.status.phase in WITH_CLIENTS and training_end(job.status) is None
+
+
 def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     """Return the lines of a description, each with its title; some are empty."""
     status = job.status
@@ -387,7 +402,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("helped", baseline_line(job)),
         ("privacy", privacy_line(job)),
-        ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and described.reason else ""),
+        ("clients", f"{summary.clients} ready{lost}" if _needs_clients(job) and described.reason else ""),
         *(("sites", line) for line in _verdicts(job)),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
@@ -395,6 +410,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
             "model" if yields_model(job.spec) else "digest",
             f"round {status.model.round}, {status.model.digest}{better}" if status.model else "",
         ),
+        ("results", results_line(job)),
         *(("warning", warning) for warning in described.warnings),
         *(("log", line) for line in described.log),
     ]

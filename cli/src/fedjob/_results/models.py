@@ -14,7 +14,7 @@ from fedjob._errors import ResultError, UsageError
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
 from fedjob._results.progress import rounded
-from fedjob._results.source import Source
+from fedjob._results.source import ResultSource
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -26,7 +26,7 @@ from fedjob_protocol._numerics.tensors import Header, read_header, sha256_of
 from fedjob_protocol._storage.durable import DEFAULT_MODE, replacing
 
 
-def check_has_model(source: Source, job: FederatedJob) -> None:
+def check_has_model(source: ResultSource, job: FederatedJob) -> None:
     """Raise `UsageError` for a job whose checkpoints only record the progress of an analysis."""
     if not yields_model(job.spec):
         raise UsageError(export_of(job).no_model_message(job, source.target))
@@ -71,7 +71,7 @@ def best_round(job: FederatedJob) -> str | None:
     return f"round {best.round}{metric}"
 
 
-def read_model(source: Source, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:
+def read_model(source: ResultSource, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:
     """Return content, path and header of a round's model; ``digest`` is the committed one, if it is known.
 
     Raises:

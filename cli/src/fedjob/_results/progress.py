@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import Final
 
 from fedjob_operator._api.resolve import planned_rounds
-from fedjob_operator._api.status import FederatedJobStatus, RecentRound
+from fedjob_operator._api.status import FederatedJobStatus, RecentRound, training_end
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import member_name
@@ -207,7 +207,7 @@ def seconds_left(job: FederatedJob) -> float | None:
     status = job.status
     times = [row.committed_at for row in status.recent_rounds if row.committed_at]
     total = planned_rounds(job.spec)
-    if status.phase is not Phase.RUNNING or len(times) < 2 or total is None:
+    if status.phase is not Phase.RUNNING or training_end(status) or len(times) < 2 or total is None:
         return None
     seconds_per_round = (times[-1] - times[0]).total_seconds() / (len(times) - 1)
     return seconds_per_round * (total - status.rounds.committed)

@@ -2,8 +2,9 @@
 
 from fedjob._errors import ResultError
 from fedjob._results.models import read_model
-from fedjob._results.source import Source
+from fedjob._results.source import ResultSource
 from fedjob_operator._api.types import Phase
+from fedjob_operator._core.lifecycle.delivery import as_complete
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._report.assembly import report_of
@@ -11,13 +12,13 @@ from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults
 
 
-def read_report(source: Source) -> Report:
+def read_report(source: ResultSource) -> Report:
     """Return the report of a job, with its small counts hidden.
 
     Raises:
         FedjobError: If the job is not complete, or its final round cannot be read.
     """
-    job = source.load()
+    job = as_complete(source.load())  # a destination that refuses the results must not withhold them
     status = job.status
     name = job.metadata.name
     if status.phase is not Phase.COMPLETE or status.model is None:

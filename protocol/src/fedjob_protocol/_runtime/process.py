@@ -197,12 +197,14 @@ def announce(program: str, url: str, boot_id: str) -> None:
     print(announcement.model_dump_json(by_alias=True), flush=True)  # noqa: T201 - the parent reads it
 
 
-def leave_termination(environment: Mapping[str, str], reason: Reason, message: str) -> None:
+def leave_termination(
+    environment: Mapping[str, str], reason: Reason, message: str, *, level: int = logging.ERROR
+) -> None:
     """Log why the program ends, and write it to the termination log if there is one. Never raises.
 
     The file is written in place, since in a container it is a mount.
     """
-    _log.error("%s: %s", reason, message)
+    _log.log(level, "%s: %s", reason, message)
     path = environment.get(TERMINATION_LOG_VARIABLE)
     if not path:
         return

@@ -145,7 +145,7 @@ def doctor_command(is_strict: bool, cluster: "Cluster") -> None:
 @TARGET
 @click.option(
     "--role",
-    type=click.Choice(["client", "aggregator", "evaluator", "server"]),
+    type=click.Choice(["client", "aggregator", "evaluator", "server", "results"]),
     help="Show only the logs of programs with this role.",
 )
 @click.option("--index", type=click.IntRange(0), help="Show only the client or aggregator with this index.")
