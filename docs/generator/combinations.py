@@ -44,6 +44,7 @@ FEATURES: Final[Mapping[str, Mapping[str, Any]]] = {
     "`evaluation.periodRounds`": {"evaluation": {"periodRounds": 2}},
     "the optimizer Adam": {"training": {"optimizer": {"name": "Adam"}}},
     "your own trainer": {"group": {"trainer": "own:Trainer"}},
+    "a script": {"group": {"trainer": "train.py"}},
     "a Flower app": {"group": {"trainer": "fedjob_client.flower:App"}},
     "`SklearnTrainer`": {"group": {"trainer": "fedjob_client.sklearn:SklearnTrainer"}},
     "`device: GPU`": {"group": {"device": "GPU"}},

@@ -45,7 +45,7 @@ from fedjob._results.review import review
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
 from fedjob_operator._api.problems import Problem, field_names
-from fedjob_operator._api.resolve import federation_of, lacks_sites, num_clients
+from fedjob_operator._api.resolve import federation_of, lacks_sites, num_clients, scripts_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
@@ -60,7 +60,7 @@ class _Shortcuts(NamedTuple):
     """Arguments that stand for nested fields; ``None`` changes nothing."""
 
     name: str | None
-    trainer: type | str | None
+    trainer: type | StrPath | None
     clients: int | None
     clients_per_round: int | str | None
     clients_per_pod: int | None
@@ -150,7 +150,7 @@ class Job:
     Args:
         name: Name of the job.
         folder: Folder that data paths are relative to, and from which your code is imported.
-        trainer: Your trainer for all client groups: a class, or `module:Class`.
+        trainer: Your trainer for all client groups: a class, `module:Class`, or a script such as `"train.py"`.
         clients: Number of clients, if there is one group.
         clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
         clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
@@ -169,7 +169,7 @@ class Job:
         name: str = "job",
         *,
         folder: StrPath = ".",
-        trainer: type | str | None = None,
+        trainer: type | StrPath | None = None,
         clients: int | None = None,
         clients_per_round: int | str | None = None,
         clients_per_pod: int | None = None,
@@ -335,7 +335,7 @@ class Job:
         self,
         *overrides: str,
         name: str | None = None,
-        trainer: type | str | None = None,
+        trainer: type | StrPath | None = None,
         clients: int | None = None,
         clients_per_round: int | str | None = None,
         clients_per_pod: int | None = None,
@@ -347,7 +347,7 @@ class Job:
         Args:
             *overrides: Changes as for `--set`, such as `"spec.clientGroups[1].gpus=1"`; applied last.
             name: Name of the job.
-            trainer: Your trainer for all client groups: a class, or `module:Class`.
+            trainer: Your trainer for all client groups: a class, `module:Class`, or a script such as `"train.py"`.
             clients: Number of clients, if there is one group.
             clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`.
             clients_per_pod: Clients that share a pod or process, in all groups that are not external.
@@ -396,6 +396,11 @@ class Job:
     def _set_trainer(self, group: dict[str, Any], trainer: object) -> None:
         if isinstance(trainer, str):
             group["trainer"] = trainer
+        elif isinstance(trainer, os.PathLike):
+            script = Path(trainer)
+            group["trainer"] = (
+                script.relative_to(self.folder) if script.is_relative_to(self.folder) else script
+            ).as_posix()
         elif trainer is not None:
             group["trainer"], self._code = locate(trainer, self._code)
 
@@ -405,6 +410,11 @@ class Job:
         self._document = {name: value for name, value in document.items() if name != "status"}
         used = {f"{module}.py" for module in own_modules(self._job)}
         self._code = Code(self._code.folder, {name: text for name, text in self._code.modules.items() if name in used})
+        if scripts_of(self.spec) and self._code.folder != self.folder:  # a class has moved the folder of the code
+            if used:
+                problem = f"the script is sought in {self.folder}, but the job's classes are in {self._code.folder}"
+                raise UsageError(f"{problem}; keep them in one folder")
+            self._code = Code(self.folder)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the manifest, without defaults that you did not write."""

@@ -7,9 +7,11 @@ from pathlib import Path
 from fedjob._cli.output import wants_json
 from fedjob._cli.run import load_for_here
 from fedjob._engine.hosting import hosting_here
+from fedjob._local.code import Code
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.trial import trial_settings
 from fedjob._manifest.validation import TRIAL
+from fedjob_operator._api.resolve import scripts_of
 from fedjob_protocol._runtime.system import replace_process
 
 
@@ -19,6 +21,10 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     # A trial aggregates nothing, so it does no harm to substitute one of our strategies for the app's.
     job = load_for_here(file, overrides, substitute=is_flower_app)
     home = home_of(file)
+    if scripts_of(job.spec):
+        from fedjob._cluster.code.script_reading import warn_of_missing_lines  # noqa: PLC0415 - only for a script
+
+        warn_of_missing_lines(job.spec, Code(home))
     import_path = str(home)
     arguments, environment = trial_settings(job, index, import_path, hosting_here(job, import_path, home))
     output_format = "json" if wants_json() else "text"

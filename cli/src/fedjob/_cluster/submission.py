@@ -17,6 +17,7 @@ from typing import Final
 from fedjob._cluster.client import WITHOUT_FEDERATIONS, Cluster
 from fedjob._cluster.code.config_map import FILES_ANNOTATION, WITHOUT_CODE, Archive, check_rights, read_archive, stored
 from fedjob._cluster.code.packing import archive_for, warn_unsent
+from fedjob._cluster.code.script_reading import warn_of_missing_lines
 from fedjob._cluster.federation import ClusterHub, named_federations
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
@@ -74,6 +75,7 @@ def create_job(
         warn(f"warning: metadata.namespace is ignored: {fact}; choose it with {option('--namespace')}")
     if code:
         _warn_of_local_files(job, code.folder)
+        warn_of_missing_lines(job.spec, code)
     document = _new_document(job, options)
     if archive := _archive(cluster, job, code, options):
         archive.name_in(document)  # sets spec.code
@@ -201,6 +203,8 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
             message = f"this cluster's fedjob cannot take code; upgrade the chart with its CRD, {WITHOUT_CODE}"
         elif re.search(r'unknown field "spec.strategy.traits|spec.strategy.name: Invalid value', error.message):
             message = "this cluster's fedjob cannot run your own algorithm; upgrade the chart with its CRD"
+        elif re.search(r'unknown field "\S*\.(args|torchrunProcesses)"|\.trainer: Invalid value', error.message):
+            message = "this cluster's fedjob cannot run scripts; upgrade the chart with its CRD"
         elif 'unknown field "spec.privacy' in error.message:
             message = WITHOUT_PRIVACY
         elif re.search(r'unknown field "\S*external\.federation', error.message):

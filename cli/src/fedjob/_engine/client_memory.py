@@ -25,6 +25,7 @@ from fedjob_operator._core.state.clients import client_group
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._messages.memory_probe import Need, NeedQuestion
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 from fedjob_protocol.config import Device
 
@@ -45,6 +46,13 @@ def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERV
     return max(megabytes.get(name, 0) for name in ("numpy", *libraries)) * 10**6
 
 
+def script_need(group: ClientGroup) -> Need:
+    """Estimate the memory of a client and its script, whose processes each import PyTorch anew."""
+    processes = group.torchrun_processes + 1 if group.torchrun_processes else 1  # torchrun is one too
+    size = process_bytes([]) + processes * process_bytes(["torch"], is_forked=False)
+    return Need(peak_bytes=size, resting_bytes=size, can_share=False)
+
+
 def measured_needs(
     job: FederatedJob, processes: Mapping[str, int], machine: Machine, home: Path, import_path: str
 ) -> dict[str, Need]:
@@ -61,6 +69,8 @@ def measured_needs(
     built_in_has_torch = "torch" in built_in_libraries(job)
     groups = []
     for group in job.spec.client_groups:
+        if is_script(group.trainer):  # its clients never share a process, so there is nothing to choose
+            continue
         has_torch = custom_has_torch if group.trainer else built_in_has_torch
         # A Flower app is not measured, since its initial model runs the ServerApp.
         if processes.get(group.name) and has_torch and group.trainer != FLOWER_TRAINER:

@@ -12,6 +12,7 @@ from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._manifest.checks import own_modules
 from fedjob._observer import warn
+from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol._registry.references import module_of
@@ -25,19 +26,20 @@ def with_code_digest(job: FederatedJob, code: Code, frozen: Collection[str] = ()
     The run keeps its own copy of the ``frozen`` files, so these do not count.
     """
     modules = own_modules(job)
+    scripts = [command.script for command in scripts_of(job.spec).values()]
     annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
     with suppress(UsageError, OSError):  # without a digest, only the warning is lost
-        files = _files(code, modules) if modules else {}
+        files = _files(code, modules, scripts) if modules or scripts else {}
         sources = [files[name] for name in sorted(files) if name.endswith(".py") and name not in frozen]
         if sources:
             annotations[DIGEST_ANNOTATION] = hashlib.sha256(b"\0".join(sources)).hexdigest()
     return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
 
 
-def _files(code: Code, modules: list[str]) -> Mapping[str, bytes]:
+def _files(code: Code, modules: list[str], scripts: list[str]) -> Mapping[str, bytes]:
     from fedjob._cluster.code.selection import Selection  # noqa: PLC0415 - slow, and built-in models have no code
 
-    return Selection(code, modules).files
+    return Selection(code, modules, scripts=scripts, stays_here=bool(scripts)).files
 
 
 def warn_of_changes(stored: FederatedJob, wanted: FederatedJob) -> None:

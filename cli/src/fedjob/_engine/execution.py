@@ -34,7 +34,7 @@ from fedjob._observer import inform, observer, option, warn
 from fedjob._page.serve import PageServer
 from fedjob._results.tracking import Tracking, check_trackers, trackers_of
 from fedjob_operator._adapters.local import LocalSettings
-from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.resolve import federation_of, scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._reconcile import OnChange
@@ -73,6 +73,10 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
     if not keeps_traits:
         job = with_traits(job, plan.code, plan.home)
     check_here(job, plan.home)
+    if scripts_of(job.spec):
+        from fedjob._cluster.code.script_reading import warn_of_missing_lines  # noqa: PLC0415 - only for a script
+
+        warn_of_missing_lines(job.spec, plan.code)
     if federation and not plan.resume:
         from fedjob._engine.federation import new_link  # noqa: PLC0415 - only for a federation
 

@@ -5,6 +5,7 @@ without the TLS that the job demands. *Members* are external clients that the ma
 """
 
 import os
+import shlex
 import socket
 import ssl
 from collections.abc import Mapping, Sequence
@@ -20,6 +21,7 @@ from fedjob_operator._api.resolve import (
     client_privacy,
     federation_of,
     has_tls,
+    scripts_of,
     strategy_settings,
     traits,
 )
@@ -105,7 +107,14 @@ def public_url(listening: socket.socket, environment: Mapping[str, str] = os.env
 def join_command(job: FederatedJob, url: str) -> str:
     """Return the command with which an external client joins a job."""
     token = f"{REGISTRATION_TOKEN_VARIABLE}=… " if _needs_token(job) else ""
-    return f"{token}SERVER_URL={url} fedjob-client{_data_options(job)}{algorithm_option(job)}"
+    return f"{token}SERVER_URL={url} fedjob-client{_data_options(job)}{algorithm_option(job)}{script_options(job)}"
+
+
+def script_options(job: FederatedJob) -> str:
+    """Return the options with which a site allows the scripts of the external groups, with their arguments."""
+    groups = job.spec.client_groups
+    commands = {command.text for position, command in scripts_of(job.spec).items() if groups[position].external}
+    return "".join(f" --trainer {shlex.quote(command)}" for command in sorted(commands))
 
 
 def algorithm_option(job: FederatedJob) -> str:

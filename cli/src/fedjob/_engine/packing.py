@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from fedjob._engine.client_memory import measured_needs, process_bytes
+from fedjob._engine.client_memory import measured_needs, process_bytes, script_need
 from fedjob._engine.preloading import built_in_libraries, libraries_of
 from fedjob._errors import ManifestError
 from fedjob._local.machine import Machine, this_machine
@@ -26,6 +26,7 @@ from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._validation.privacy import largest_sum, party_sizes
 from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need
 from fedjob_protocol._privacy.settings import MAX_PARTIES, secure_aggregation
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.gpu_driver import may_have_gpus
 from fedjob_protocol.config import Device
 
@@ -76,6 +77,8 @@ def _assumed_need(group: ClientGroup, size: int) -> Need:
     On a GPU, only the CUDA context of a built-in model counts, since the model adapts to the memory that is left.
     Whether a custom trainer uses a GPU is not known.
     """
+    if is_script(group.trainer):
+        return script_need(group)
     has_context = group.trainer is None and group.device is not Device.CPU
     return Need(peak_bytes=size, resting_bytes=size, gpu_bytes=CONTEXT_BYTES if has_context else 0)
 
@@ -272,8 +275,17 @@ def _check_gpus(spec: FederatedJobSpec, machine: Machine) -> None:
             raise ManifestError([Problem(path, message)])
         if 0 < available < group.gpus:
             inform(f"note: {path}: {group.gpus}, but this machine has {available} of one type, which each client uses")
-        elif group.gpus > 1 and group.device is Device.AUTO and not may_have_gpus():
+        elif group.gpus > 1 and group.device is Device.AUTO and not is_script(group.trainer) and not may_have_gpus():
             inform(f"note: {path}: this machine has no GPU; a trainer that splits batches uses {group.gpus} processes")
+
+
+def _warn_of_many_scripts(spec: FederatedJobSpec, machine: Machine) -> None:
+    groups = [group for group in spec.client_groups if is_script(group.trainer) and group.external is None]
+    if groups and (room := _shortage(spec, {group.name: script_need(group) for group in groups}, machine)):
+        remedy = "use fewer clients, or clientPods: PerRound with roundPolicy.clientsPerRound"
+        warn(
+            f"warning: each client runs its script in a process of its own, and they may not fit into {room}; {remedy}"
+        )
 
 
 def packed(
@@ -295,6 +307,7 @@ def packed(
     machine = this_machine()
     is_command = observer().has_terminal
     _check_gpus(spec, machine)
+    _warn_of_many_scripts(spec, machine)
     job = wanted.model_copy(update={"spec": spec})
     chosen, measured = choose_here(job, machine, import_path, None if stored else home)
     if measured and (room := _shortage(with_packing(spec, chosen), measured, machine)):

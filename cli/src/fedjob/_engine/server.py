@@ -28,6 +28,7 @@ from fedjob._engine.listening import (
     check_registration,
     open_address,
     public_url,
+    script_options,
 )
 from fedjob._engine.loop import execute
 from fedjob._engine.preparation import created, note_lost_certificate, with_certificate
@@ -70,6 +71,7 @@ from fedjob_protocol._messages.registration import (
     TrainingRequest,
     members_variable,
 )
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.concurrency import background, wait_while
 from fedjob_protocol._runtime.forkserver import ForkServer
 from fedjob_protocol._runtime.long_variables import as_variables
@@ -130,6 +132,7 @@ class SessionServer:
     def join_hints(self) -> list[str]:
         """Return the lines that tell how clients join."""
         command = f"SERVER_URL={','.join(self.urls)} fedjob-client --port 8001{algorithm_option(self._template)}"
+        command += script_options(self._template)
         return [f"clients: {command}", *algorithm_hints(self._template)]
 
     def _session_folder(self, number: int) -> RunFolder:
@@ -247,6 +250,9 @@ class SessionServer:
         if (last := self._last_model(finished)) is None:
             return
         job, file = last
+        if is_script(job.spec.client_groups[0].trainer):
+            inform(f"note: a script cannot predict, so this server has no /predict; the model is {file}")
+            return
         digest = job.status.model.digest if job.status.model else ""
         home = self._settings.trainer_path
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=home)

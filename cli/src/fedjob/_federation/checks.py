@@ -7,8 +7,7 @@ what a site's policy is expected to answer; it is only a warning if the job can 
 
 from collections.abc import Iterable, Sequence
 
-from fedjob._cluster.code.packing import site_modules
-from fedjob._cluster.code.selection import module_paths
+from fedjob._cluster.code.packing import sendable_to_sites
 from fedjob._errors import ManifestError
 from fedjob._federation.class_checks import class_errors, class_warnings
 from fedjob._federation.column_checks import column_errors, column_warnings
@@ -29,6 +28,7 @@ from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.units import offered_columns
+from fedjob_protocol._policy.script_commands import listed_entry
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 
 
@@ -62,18 +62,15 @@ class CatalogueComparison:
         self._drafting = drafting_of(self.job.spec)  # the checks that the job's workload adds
 
     def classes_to_send(self, code: Code, *, is_wanted: bool | None = None) -> list[str]:
-        """Return the classes in the user's code that the sites run; by default none if all sites have them."""
-        classes = []
-        for name, modules in site_modules(self.job).items():
-            if any(module_paths(code, module) for module in modules):
-                classes.append(name)
+        """Return the user's classes and script that the sites run; by default none if all sites have them."""
+        classes = sendable_to_sites(self.job, code)
         if is_wanted is None:
             is_wanted = self._needs_code(classes)
         return classes if is_wanted else []
 
     def _needs_code(self, classes: Sequence[str]) -> bool:
         for offer in self.offers.values():
-            installed = {*offer.trainers, *offer.algorithms}
+            installed = {*map(listed_entry, offer.trainers), *offer.algorithms}
             if not installed.issuperset(classes):
                 return True
         # A site that joins later may lack the classes, so they are sent unless another site would refuse that.

@@ -4,7 +4,8 @@
 be meant for a cluster. A job's *home* is the folder of its manifest, at which relative paths start.
 """
 
-from collections.abc import Iterable
+import warnings
+from collections.abc import Iterable, Iterator
 from importlib.metadata import entry_points
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.workload import drafting_of
 from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._validation.rules import local_problems
@@ -22,12 +24,13 @@ from fedjob_protocol._registry.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_problem
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_protocol._user_code.scripts import find_script
 from fedjob_protocol.declaration import ENTRY_POINTS
 
 
 def check_here(job: FederatedJob, home: Path) -> None:
     """Raise `ManifestError` if a job, whose relative paths start at ``home``, cannot run on this machine."""
-    if problems := problems_here(job) + _missing_files(job, home):
+    if problems := problems_here(job) + _missing_files(job, home) + invalid_scripts(job, home):
         raise ManifestError(problems)
     check_objects(filter(is_object_url, _locations(job).values()))
 
@@ -92,7 +95,31 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
         if lacks_path:
             problems.append(Problem("spec.data.path", f"missing; {data.name} needs the path of a file or folder"))
     other_files = drafting_of(job.spec).missing_here(job, folder)  # such as a pretrained model
-    return [*problems, *other_files]
+    return [*problems, *other_files, *_missing_scripts(job, folder)]
+
+
+def _missing_scripts(job: FederatedJob, folder: Path) -> Iterator[Problem]:
+    for position, command in scripts_of(job.spec).items():
+        is_evaluated = position == 0 and needs_evaluator(job)  # the evaluator runs the first group's script
+        runs_here = is_evaluated or job.spec.client_groups[position].external is None
+        if runs_here and find_script(command.script, str(folder)) is None:
+            message = f"there is no {folder / command.script}; give the script's path from the manifest's folder"
+            yield Problem(f"spec.clientGroups[{position}].trainer", message)
+
+
+def invalid_scripts(job: FederatedJob, folder: Path) -> list[Problem]:
+    """Return a problem for each script here that Python cannot compile. None is run or imported."""
+    problems = []
+    for position, command in scripts_of(job.spec).items():
+        if (file := find_script(command.script, str(folder))) is None:
+            continue
+        try:
+            with warnings.catch_warnings(action="ignore"):
+                compile(file.read_bytes(), command.script, "exec", dont_inherit=True)
+        except (OSError, SyntaxError, ValueError) as error:
+            message = f"Python cannot read {command.script}: {error}; correct the file"
+            problems.append(Problem(f"spec.clientGroups[{position}].trainer", message))
+    return problems
 
 
 def _reads_default_path(job: FederatedJob, data_set: str) -> bool:

@@ -29,6 +29,7 @@ from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.builtin import DATA_SETS
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.gpus import gpus_variable
 from fedjob_protocol._runtime.long_variables import as_variables
@@ -118,6 +119,8 @@ def _sampled_client(job: FederatedJob, index: int, import_path: str) -> ClientCo
     """Return the settings of a client, limited to about one batch of examples where a sample is enough."""
     initial_model = job.spec.model.init_from.file if job.spec.model.init_from else None
     config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path, model_file=initial_model)
+    if is_script(config.trainer):  # it has its own batch size, and may wait in a debugger
+        return config.model_copy(update={"startup_seconds": None})
     data = config.data
     clients = len(client_indices(job.status.layout))
     if data.name == TABLE:  # its columns and classes follow from all rows
@@ -144,6 +147,8 @@ def _evaluator(job: FederatedJob, import_path: str) -> ClientConfig | None:
     if job.spec.evaluation.data is None or EvaluationMode.EVALUATOR not in evaluation_modes(job.spec):
         return None
     config = client_config(job, role=PodRole.EVALUATOR, index=0, trainer_path=import_path)
+    if is_script(config.trainer):
+        return config.model_copy(update={"startup_seconds": None})
     if config.data.name in SURVEYED:
         return None
     batch_size = job.spec.training.batch_size
@@ -154,7 +159,7 @@ def _evaluator(job: FederatedJob, import_path: str) -> ClientConfig | None:
 def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hosting) -> LeakCheck | None:
     """Pair a client with a neighbour, if they have their own trainer and could share a process."""
     group = client_group(job, index)
-    if group.trainer is None or group.external is not None or group_size(group) < 2:
+    if group.trainer is None or is_script(group.trainer) or group.external is not None or group_size(group) < 2:
         return None
     entry = next(entry for entry in job.status.layout if entry.group == group.name)
     first = max(index - 1, entry.first)

@@ -6,11 +6,12 @@ from typing import Final
 
 from fedjob._errors import ManifestError
 from fedjob._local.processes import run_module
-from fedjob._manifest.checks import missing_paths, problems_here
+from fedjob._manifest.checks import invalid_scripts, missing_paths, problems_here
 from fedjob._observer import warn
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_protocol._registry.references import is_script
 
 TRIAL: Final = "fedjob_client._checks.trial"
 NOT_INSTALLED: Final = 3
@@ -28,6 +29,7 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     fatal_problems = [problem for problem in local_problems if problem in cluster_problems]
     faults, demands = _template_problems(job)
     fatal_problems += faults
+    fatal_problems += invalid_scripts(job, home)
     if fatal_problems:
         raise ManifestError(fatal_problems)
     for demand in demands:
@@ -35,7 +37,7 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     local_problems += missing_paths(job, home)
     first_group_by_trainer: dict[str, int] = {}
     for index, group in enumerate(job.spec.client_groups):
-        if group.trainer:
+        if group.trainer and not is_script(group.trainer):  # importing a script would run it
             first_group_by_trainer.setdefault(group.trainer, index)
     for trainer, index in first_group_by_trainer.items():
         process = run_module(TRIAL, "import", trainer, import_path, folder=home, task=f"importing {trainer}")

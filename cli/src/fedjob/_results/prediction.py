@@ -32,6 +32,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config, server_config
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._tables.summary import TEXTS, Outcome
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.config import Device
@@ -61,6 +62,8 @@ def prediction(
         raise UsageError(f"use {option('--model')} or {option('--checkpoint')}, not both")
     job = source.load()
     check_has_model(source, job)
+    if model is None:  # a client's own model may belong to another group
+        _refuse_script(job.spec.client_groups[0].trainer)
     if inputs.id_column is not None:
         is_table_job = job.status.survey is not None and not examples_kind(job)
         if inputs.inputs is None or not is_table_job:
@@ -71,6 +74,12 @@ def prediction(
     if job_traits(job).outcome is Outcome.SURVIVAL:
         reply["scale"] = LOG_HAZARD_RATIO
     return reply, names
+
+
+def _refuse_script(trainer: str | None) -> None:
+    if is_script(trainer):
+        how = "`fedjob model pull --format pt`" if observer().has_terminal else "run.model()"
+        raise UsageError(f"the script {trainer} cannot predict; get the weights with {how}, and load them in your code")
 
 
 def _answer(
@@ -112,6 +121,7 @@ def _predict_here(
         if owner is not None:  # that client's trainer, held-out examples and units
             of_owner = client_config(job, role=PodRole.CLIENT, index=owner.index, trainer_path=trainer_path)
             config = config.model_copy(update={name: getattr(of_owner, name) for name in _OWNER_SETTINGS})
+        _refuse_script(config.trainer)
         if config.trainer is not None and code is None:
             message = f"needs the code of {config.trainer}; set its folder with {option('--trainer-path')}"
             notebook_code = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None

@@ -1,6 +1,6 @@
 """Check a job before it runs, for ``fedjob validate`` and `Job.validate`.
 
-The checks of federations and of privacy import much, so they are loaded only for the jobs that have these.
+The checks of scripts, federations and privacy import much, so they are loaded only for the jobs that have these.
 """
 
 # ruff: noqa: PLC0415
@@ -14,7 +14,7 @@ from fedjob._manifest.traits import probed
 from fedjob._manifest.validation import validated
 from fedjob._observer import inform, warn
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.resolve import federation_of, scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._registry.references import traits_line
 
@@ -42,6 +42,10 @@ def review(
     job, problems = probed(written, code, home)  # adds the algorithm's traits
     with code.import_path() as path:
         problems += validated(job, home, path)
+    if scripts_of(job.spec):
+        from fedjob._cluster.code.script_reading import warn_of_missing_lines
+
+        warn_of_missing_lines(job.spec, code)
     if (federation := federation_of(job.spec)) is not None:
         job, unchecked = _with_sites(job, federation, code, home, cluster)
         problems += unchecked

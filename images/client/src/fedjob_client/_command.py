@@ -55,6 +55,7 @@ from fedjob_client.settings import (
 from fedjob_protocol._codes.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL
 from fedjob_protocol._http.server import open_ports
 from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
+from fedjob_protocol._policy.script_commands import entry_problem
 from fedjob_protocol._privacy.accountant import ORDERS
 from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -89,7 +90,7 @@ class SiteOptions:
     data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False, allow_config=False)] = ()
     """Dataset that jobs may use; repeatable."""
     trainer: Annotated[tuple[str, ...], Parameter(metavar="MODULE:CLASS", show_default=False, allow_config=False)] = ()
-    """Trainer that jobs may use; repeatable."""
+    """Trainer that jobs may use: a class, or a script with its arguments, such as 'train.py --lr 0.1'; repeatable."""
     algorithm: Annotated[tuple[str, ...], Parameter(metavar="NAME", show_default=False, allow_config=False)] = ()
     """Algorithm that jobs may run here: a built-in one, an entry point or MODULE:CLASS; repeatable."""
 
@@ -106,6 +107,8 @@ class SiteOptions:
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
         site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
         check_record_rules(site)
+        for problem in filter(None, map(entry_problem, site.trainers)):
+            _log.warning("trainers: %s", problem)
         data_without_noise = site.data.keys() - site.require.record_privacy.keys()
         if not site.strict and data_without_noise:
             where = self.file or "a policy (--site)"

@@ -8,6 +8,7 @@ takes part in secure aggregation. *Released* routes and tasks are those of clien
 """
 
 import asyncio
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
@@ -24,6 +25,7 @@ from fedjob_operator._core.state.actions import AnyCall, Call
 from fedjob_operator._ports import CallError
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, ProblemDetails, Refusal
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import check_protocol
 from fedjob_protocol._messages.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
 from fedjob_protocol._messages.host_api import Counts
@@ -34,6 +36,7 @@ from fedjob_protocol._messages.party_api import (
 )
 from fedjob_protocol._privacy.credentials import credential
 from fedjob_protocol._privacy.tls import verified
+from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN, is_script
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundLog, RoundView
 from fedjob_protocol.wire import Message, printable
@@ -89,7 +92,7 @@ class HttpPrograms:
         status, raw, headers = await self._send(action, request)
         where = f"{request.method} {action.pod.url}{request.path}"
         if status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise _error(where, status, raw)
+            raise _explained(action, _error(where, status, raw))
         try:
             check_protocol(headers.get(routes.PROTOCOL_HEADER))
             answer = request.answer.model_validate_json(raw)
@@ -242,6 +245,15 @@ async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
 
 def _unusable(response: aiohttp.ClientResponse, problem: str) -> CallError:
     return CallError(f"{response.method} {response.url}: the answer {problem}")
+
+
+def _explained(action: Call, error: CallError) -> CallError:
+    """Give a reason and a remedy to the answer of a member that does not know scripts."""
+    config = action.config if isinstance(action, actions.ConfigureClient) else None
+    if config is None or not is_script(config.trainer) or not re.search(OLD_CLIENT_PATTERN, str(error)):
+        return error
+    problem = f"the member's fedjob is too old to run the script {config.trainer}; upgrade fedjob-client at that site"
+    return CallError(f"{Reason.REFUSED_BY_SITE}: {problem}", code=ErrorCode.BAD_REQUEST)
 
 
 def _error(where: str, status: int, raw: bytes) -> CallError:

@@ -45,6 +45,7 @@ from fedjob_protocol._messages.registration import (
     registration_variable,
 )
 from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION, credential, pod_environment, pod_holder
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import Forked, ForkServer, Invocation
 from fedjob_protocol._runtime.gpus import SLOT_VARIABLE, free_slot, gpus_variable
@@ -368,7 +369,7 @@ class LocalPods:
         if group.device is Device.CPU:
             return {}
         key = (action.role, action.index, action.ordinal)
-        count = max(group.gpus, 1)
+        count = group.gpus or group.torchrun_processes or 1
         self._gpu_slots.pop(key, None)
         slot = free_slot(dict(self._gpu_slots.values()), count)
         self._gpu_slots[key] = slot, count
@@ -471,10 +472,10 @@ def _initial_model_file(job: FederatedJob) -> str | None:
 
 
 def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
-    """Return the large libraries that the trainers beside the manifest import."""
+    """Return the large libraries that the trainers beside the manifest import into their clients' processes."""
     references = {
         str(job.spec.model.parameters.get("clientapp", "")),
-        *(group.trainer or "" for group in job.spec.client_groups),
+        *(group.trainer or "" for group in job.spec.client_groups if not is_script(group.trainer)),
     }
     libraries = set[str]()
     packages = {re.split("[.:]", reference)[0] for reference in references} - {""}  # of package.module:Class

@@ -24,11 +24,12 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRat
 from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_operator._api.workload import built_in_model_name, rules_of, strategy_rules_of
+from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._tables.summary import SURVEYED, TABLE, Outcome
 from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
@@ -163,7 +164,7 @@ def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
 
 
 def runs_own_code(spec: FederatedJobSpec, group: ClientGroup) -> bool:
-    """Return whether the clients of a group import a ``module:Class``: a trainer, or the job's algorithm."""
+    """Return whether the clients of a group run the user's code: a trainer, or the job's algorithm."""
     if group.trainer:
         return True
     has_custom_algorithm = bool(module_of(spec.strategy.name))
@@ -217,6 +218,19 @@ def built_in_data(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
 def has_flower_app(spec: FederatedJobSpec) -> bool:
     """Return whether the trainer of any group is a Flower app."""
     return any(group.trainer.startswith(FLOWER_PACKAGE) for group in spec.client_groups if group.trainer)
+
+
+def script_of(group: ClientGroup) -> ScriptCommand | None:
+    """Return the command of a group whose trainer is a script."""
+    if group.trainer is None or not is_script(group.trainer):
+        return None
+    return ScriptCommand(group.trainer, group.args or (), group.torchrun_processes)
+
+
+def scripts_of(spec: FederatedJobSpec) -> dict[int, ScriptCommand]:
+    """Return the command of each group whose trainer is a script, by the position of the group."""
+    commands = enumerate(map(script_of, spec.client_groups))
+    return {position: command for position, command in commands if command}
 
 
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:

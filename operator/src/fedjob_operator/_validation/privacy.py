@@ -25,6 +25,7 @@ from fedjob_operator._api.resolve import (
     lacks_sites,
     min_reports,
     over_select,
+    scripts_of,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, as_object, count_of
@@ -34,6 +35,7 @@ from fedjob_operator._validation.private_tables import private_table_problems
 from fedjob_operator._validation.traits import PRIVACY_RULES, broken_rules
 from fedjob_protocol._privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol.aggregator_api import Acknowledgement, Weighting
 from fedjob_protocol.config import Device
 
@@ -173,7 +175,7 @@ def _party_problems(spec: FederatedJobSpec, min_parties: int, *, is_packed_later
     purpose, most_parties = largest_sum(_most_packed(spec) if may_be_packed else spec)
     if most_parties > MAX_PARTIES:
         cause = f"{purpose} could have {most_parties} parties, but secure aggregation takes at most {MAX_PARTIES}"
-        remedy = "let clients share pods with clientsPerPod"
+        remedy = "use fewer clients" if scripts_of(spec) else "let clients share pods with clientsPerPod"
         if purpose == "a round":
             remedy += ", or lower roundPolicy.clientsPerRound"
         yield Problem("spec.clientGroups", f"{cause}; {remedy}")
@@ -186,7 +188,7 @@ def _most_packed(spec: FederatedJobSpec) -> FederatedJobSpec:
     """Return the spec in which each group without ``clientsPerPod`` has all its clients in one pod."""
     groups = []
     for group in spec.client_groups:
-        if group.external or group.clients_per_pod:
+        if group.external or group.clients_per_pod or is_script(group.trainer):
             groups.append(group)
         else:
             groups.append(group.model_copy(update={"clients_per_pod": max(group_capacity(group), 1)}))

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import has_flower_app, traits
+from fedjob_operator._api.resolve import has_flower_app, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -38,6 +38,8 @@ def obstacle(spec: FederatedJobSpec) -> str | None:
         return f"does not work with {spec.strategy.name}, which has queries within a round"
     if has_flower_app(spec):
         return "does not reach the training loop of a Flower app"
+    if scripts_of(spec):
+        return "does not reach the training loop of a script"
     if differential(spec.privacy, PrivacyUnit.RECORD):
         return "does not work with differential privacy for records, which has its own training loop"
     if spec.model.exclude:

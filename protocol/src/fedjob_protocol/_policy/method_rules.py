@@ -7,16 +7,21 @@ its declared needs, such as memory at each site.
 """
 
 from collections.abc import Collection, Iterator, Sequence
+from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._policy.script_commands import listed_entry, trainer_entry
 from fedjob_protocol._policy.terms import BUILT_IN, PLAIN_UPDATES, Objection, SiteTerms, TrainingLimits
 from fedjob_protocol._policy.workload import policies_of, policy_of
-from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential, secure_aggregation
 from fedjob_protocol._registry.builtin import MODEL_TRAITS, TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.config import ClientConfig
+
+_MAX_QUOTED: Final = 500
+"""The most characters of a command that a refusal repeats."""
 
 
 def method_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
@@ -32,7 +37,10 @@ def method_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection
     workload = policy_of(job)
     yield from algorithm_objections(job, terms)
     yield from _baseline_objections(job, terms)
-    yield from _trainer_objections(job, terms)
+    if is_script(job.trainer):
+        yield from _script_objections(job, terms)
+    else:
+        yield from _trainer_objections(job, terms)
     yield from workload.size_objections(job)
     if terms.training is not None:
         yield from epoch_objections(job.epochs, terms.training, job)
@@ -99,6 +107,18 @@ def _trainer_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objecti
     if trainer not in terms.trainers:
         message = f"trainers: {trainer!r} is not allowed here; {terms.how_to_list('--trainer')}"
         yield Objection(message, alternatives(trainer, terms.trainers))
+
+
+def _script_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
+    """Demand that a script is listed with exactly the job's arguments, which could point it at any file."""
+    command = trainer_entry(job) or ""
+    if command not in map(listed_entry, terms.trainers):
+        shown = command if len(command) <= _MAX_QUOTED else f"{command[:_MAX_QUOTED]}…"
+        problem = f"{shown!r} is not allowed here, where a script counts with all its arguments"
+        advice = f"{alternatives('', terms.trainers)}; you can also send the script from the manifest's folder"
+        yield Objection(f"trainers: {problem}; {terms.how_to_list('--trainer')}", advice)
+    if differential(job.privacy, PrivacyUnit.RECORD):
+        yield Objection("trainers: a script cannot have differential privacy for records; use a TorchTrainer")
 
 
 def _has_model(job: ClientConfig) -> bool:

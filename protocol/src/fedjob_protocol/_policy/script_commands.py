@@ -9,7 +9,7 @@ import re
 import shlex
 from typing import Final, NamedTuple
 
-from fedjob_protocol._registry.references import is_script
+from fedjob_protocol._registry.references import SCRIPT_PATTERN, is_script
 from fedjob_protocol.config import ClientConfig
 
 _TORCHRUN: Final = re.compile(r"\s*torchrun\s+--nproc[-_]per[-_]node(?:=|\s+)([1-9][0-9]?)\s")
@@ -47,3 +47,27 @@ def trainer_entry(config: ClientConfig) -> str | None:
     if config.trainer is None or not is_script(config.trainer):
         return config.trainer
     return ScriptCommand(config.trainer, config.args, config.torchrun_processes).text
+
+
+def listed_entry(written: str) -> str:
+    """Return an entry of a policy's ``trainers`` in the spelling of `trainer_entry`.
+
+    Text that is no command stays as it is, and so allows no script.
+    """
+    try:
+        return parse_command(written).text
+    except ValueError:
+        return written
+
+
+def entry_problem(written: str) -> str | None:
+    """Return why an entry of ``trainers`` that looks like a script's command matches no job."""
+    if not any(map(is_script, written.split())):
+        return None
+    try:
+        script = parse_command(written).script
+    except ValueError as error:
+        return str(error)
+    if re.fullmatch(SCRIPT_PATTERN, script):
+        return None
+    return f"{script} is not a path as jobs have it; write one such as train.py, and put its folder on PYTHONPATH"

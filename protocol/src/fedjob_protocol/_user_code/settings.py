@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol.config import ClientConfig
 
 ARCHIVE_KEY: Final = "code.tar.gz"
@@ -26,8 +27,11 @@ class ConfigWithCode(ClientConfig):
 def entry_modules(trainer: str, apps: Iterable[object]) -> list[str]:
     """Return the user's modules that a trainer starts from, given references of the form ``module:name``.
 
-    The trainer of a Flower app is our adapter, so the user's modules are those of ``apps``, the app's parts.
+    The trainer of a Flower app is our adapter, so the user's modules are those of ``apps``, the app's parts. A script
+    is no module, and gives none.
     """
+    if is_script(trainer):
+        return []
     is_flower_app = trainer.startswith(f"{FLOWER_PACKAGE}:")
     references = apps if is_flower_app else [trainer]
     return [reference.partition(":")[0] for reference in references if isinstance(reference, str)]

@@ -42,6 +42,8 @@ HONOURED = {
     "startupDeadlineSeconds": "700",
     f"{GROUP}.name": "wards",
     f"{GROUP}.trainer": "own:Net",
+    f"{GROUP}.args": "[--fast]",
+    f"{GROUP}.torchrunProcesses": "2",
     f"{GROUP}.device": "CPU",
     f"{GROUP}.backoffLimit": "7",
     f"{GROUP}.data": "{maxTrainSamples: 70}",
@@ -129,6 +131,8 @@ def test_every_field_of_the_spec_is_tried():
 @pytest.mark.parametrize("field", HONOURED)
 def test_a_session_has_the_value_of_the_manifest(tmp_path, field):
     needed = {"privacy.secureAggregation": "{}"} if field == "privacy.columns" else {}
+    if field.endswith((".args", ".torchrunProcesses")):
+        needed = {f"{GROUP}.trainer": "train.py"}
     given = options(tmp_path, needed | {field: HONOURED[field]})
     assert value_of(first_session(given), field) == value_of(load_manifest(given.file, given.overrides), field)
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
 
 _FINE_TUNING_OPTIONS = ("images", "texts", "base", "lora", "text")
+_SCRIPT_OPTIONS = ("script", "clients", "federation", "data", "secure_aggregation", "overrides")
 
 
 @cli.command("validate")
@@ -34,7 +35,7 @@ _FINE_TUNING_OPTIONS = ("images", "texts", "base", "lora", "text")
 @OVERRIDES
 @ON_CLUSTER
 def validate_command(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None") -> None:
-    """Check the manifest in FILE and import its trainers.
+    """Check the manifest in FILE and import its trainers. A script is only read, and never run.
 
     A job for a federation is also checked against the catalogue of the data that the sites offer. Use -n if the
     federation is on a cluster.
@@ -56,6 +57,8 @@ def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
     Creates the initial model, trains it on a few examples (on all examples if you have written your own `fit`) and
     evaluates it. Tracebacks are complete, and breakpoint() works. Finally, two clients are trained in both orders, to
     detect state that would leak between clients that share a process.
+
+    A script trains whole rounds instead, and is started again to check that a restart does not change its result.
     """
     from fedjob._cli.trial import try_client
 
@@ -104,6 +107,11 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 
 @cli.command("init", context_settings={"allow_extra_args": True})
 @click.argument("file", metavar="[FILE]", required=False, type=FILE)
+@click.option(
+    "--script",
+    metavar="'FILE.py [ARGS]'",
+    help="Write a manifest for this training script. Quote it together with any arguments.",
+)
 @click.option(
     "--flower",
     type=EXISTING_FOLDER,
@@ -202,7 +210,11 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     default=None,
     help="Let each site also train alone, so that the report shows whether federating helps.",
 )
-@click.option("--clients", type=click.IntRange(1, 10_000), help="Divide the data of one site among this many clients.")
+@click.option(
+    "--clients",
+    type=click.IntRange(1, 10_000),
+    help="Divide the data of one site among this many clients. With --script: number of clients, by default 3.",
+)
 @click.option("--force", is_flag=True, help="Replace FILE if it is a manifest.")
 @OVERRIDES
 @ON_CLUSTER
@@ -210,6 +222,9 @@ def init_command(
     file: Path | None, flower: Path | None, cluster: "Cluster | None", *, substitute: bool, force: bool, **options: Any
 ) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
+
+    With --script, read a training script without running it, and write a manifest in which each client runs it. For
+    several processes at each client, write --script 'torchrun --nproc-per-node 2 train.py'.
 
     With --table, read the tables, choose a model for them, and write what was found as comments. Add --formula to
     estimate effects from the rows without missing values, or --label to build a prediction model. With --federation, no
@@ -219,6 +234,8 @@ def init_command(
     the pretrained model in --base. For texts, the job trains a classifier if you give --label, and otherwise a language
     model.
     """
+    if options["script"] is not None:
+        _check_script_options(file, {**options, "flower": flower})
     if extra := click.get_current_context().args:
         paths = next((f"--{name} before each path" for name in ("images", "texts") if options[name]), None)
         advice = paths or "--table before each table, and quote a formula"
@@ -233,7 +250,11 @@ def init_command(
         raise click.UsageError("--local-baseline does not work with a Flower app; omit it")
     used = {name for name, value in options.items() if value not in (None, ())}
     describes_data = bool(used - {"local_baseline"})
-    if not describes_data:
+    if "script" in used:
+        from fedjob._cli.init_script import init_script
+
+        init_script(file or Path("job.yaml"), options, cluster, force=force)
+    elif not describes_data:
         from fedjob._cli.init import init
 
         local_baseline = bool(options["local_baseline"])
@@ -252,3 +273,16 @@ def init_command(
             init_tables(file, options, cluster, force=force)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables, pictures and texts")
+
+
+def _check_script_options(file: Path | None, options: dict[str, Any]) -> None:
+    context = click.get_current_context()
+    is_manifest = file is None or file.suffix.lower() in (".yaml", ".yml", ".json")
+    if context.args or not is_manifest or str(file).startswith("-"):
+        stray = " ".join([str(file), *context.args])
+        raise click.UsageError(f"{stray!r} is not a manifest's name; quote arguments as in --script 'train.py --lr 1'")
+    for parameter in context.command.params:
+        if parameter.name not in _SCRIPT_OPTIONS and options.get(parameter.name or "") not in (None, ()):
+            raise click.UsageError(
+                f"{parameter.opts[0]} is not for a script, which has its own model and data; omit it"
+            )

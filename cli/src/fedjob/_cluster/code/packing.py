@@ -5,8 +5,10 @@ with a *custom* image keeps the trainer in it, unless the user asks otherwise. I
 *fallback*, which runs only if the image lacks the trainer. A federation's sites get an archive too.
 """
 
+import os
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from fedjob._cluster.client import Cluster
@@ -22,23 +24,32 @@ from fedjob._cluster.code.images import (
     packages_of,
     stock_name,
 )
+from fedjob._cluster.code.script_reading import script_use
 from fedjob._cluster.code.selection import Selection, module_paths
 from fedjob._cluster.code.state import declares_state
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
-from fedjob_operator._api.resolve import federation_group, runs_own_code, traits
+from fedjob_operator._api.resolve import federation_group, runs_own_code, script_of, traits
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._policy.script_commands import ScriptCommand
+from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
 from fedjob_protocol._user_code.imports import ImportCertainty
 from fedjob_protocol._user_code.settings import dockerfile, entry_modules
 
 SHOWN: Final = 8
 """Files that are named for each reason to leave them out."""
+_ON_TORCH: Final = frozenset(
+    {"accelerate", "lightning", "monai", "nnunetv2", "peft", "pytorch_lightning", "timm", "torchvision"}
+    | {"transformers", "trl"}
+)
+"""Libraries with which a script trains on PyTorch, perhaps without importing that itself."""
+_SETTINGS_IN_ARGUMENTS: Final = (".cfg", ".ini", ".toml", ".yaml", ".yml")
+"""The files that are sent because an argument names them. JSON and text there are as likely to be a site's data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +64,19 @@ class _Trainer:
     """The group brings its own image or libraries, and so does not depend on the chart's default image."""
     stock_name: str | None = None
     """The name of the group's image, if a stock image has it too. It may still be the user's, with the trainer."""
+    command: ScriptCommand | None = None
+    """Set for a script, which has no `module` and no `entries`."""
+
+    @property
+    def title(self) -> str:
+        """The user's script or modules, for a message."""
+        return self.command.script if self.command else ", ".join(self.entries)
+
+    def is_in(self, code: Code) -> bool:
+        """Return whether the user's code has it."""
+        if self.command:
+            return (code.folder / self.command.script).is_file()
+        return any(module_paths(code, module) for module in self.entries)
 
 
 def archive_for(
@@ -67,7 +91,7 @@ def archive_for(
     """
     trainers = list(_trainers(job))
     algorithm = _for_aggregator(cluster, job, code, include)
-    for_sites = _for_sites(job, code) if code.goes_to_sites else []
+    for_sites = [*_for_sites(job, code).values()] if code.goes_to_sites else []
     needs_chart_image = not all(trainer.has_image for trainer in trainers)
     chart_image = default_image(cluster) if needs_chart_image else Image.CUSTOM
     # No image has the classes of notebook cells, and all pods must run the same algorithm.
@@ -75,13 +99,12 @@ def archive_for(
     sent = [*for_sites]
     for trainer in trainers:
         image = Image.CUSTOM if trainer.has_image else chart_image
-        is_in_code = any(module_paths(code, module) for module in trainer.entries)
-        if not is_in_code:
+        if not trainer.is_in(code):
             if job.spec.code is None:
                 _report_absent(trainer, code, image)
         elif image is Image.CUSTOM and not is_wanted and not trainer.stock_name:
             remedy = f"to send the one in {code.folder}, use {option('--code', 'True')}"
-            risk = f"Otherwise the group gets no code, and fails unless its image has {', '.join(trainer.entries)}"
+            risk = f"Otherwise the group gets no code, and fails unless its image has {trainer.title}"
             warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}. {risk}")
         else:
             sent.append(trainer)
@@ -108,6 +131,7 @@ def archive_for(
     _check_libraries(checked, chart_image)
     _warn_without_torch(job, code, sent, include)
     _describe(selection, code, len(content), has_sites=bool(for_sites))
+    _warn_of_arguments(sent, selection, code)
     if is_fallback:
         whose = "group's" if has_stock_name else "chart's"
         inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")
@@ -117,11 +141,28 @@ def archive_for(
         "torch": has_torch,
         "fallback": is_fallback,
     }
-    names = [group.trainer or "" for group in job.spec.client_groups if group.name in groups and not group.external]
-    has_state = job.spec.client_state is None and declares_state(selection.files, names)
-    if has_state:
-        inform("the trainer is Stateful, so each client gets a volume claim; spec.clientState changes that")
+    has_state = job.spec.client_state is None and _keeps_state(job, groups, selection, code)
     return Archive(content, sorted(selection.files), fields, has_state)
+
+
+def _keeps_state(job: FederatedJob, groups: list[str], selection: Selection, code: Code) -> bool:
+    """Return whether the code that some groups' pods get declares a state, and tell the user if so."""
+    names = [group.trainer or "" for group in job.spec.client_groups if group.name in groups and not group.external]
+    effect = "so each client gets a volume claim; spec.clientState changes that"
+    if declares_state(selection.files, names):
+        inform(f"the trainer is Stateful, {effect}")
+        return True
+    scripts = [name for name in names if is_script(name) and name in selection.files]
+    with file_errors(code.folder):
+        keeps_state = any(script_use(code, script).keeps_state for script in scripts)
+    if keeps_state:
+        inform(f"the script keeps state, {effect}")
+    return keeps_state
+
+
+def sendable_to_sites(job: FederatedJob, code: Code) -> list[str]:
+    """Return the classes and the script in the user's code that a federation's sites run, as a policy lists them."""
+    return list(_for_sites(job, code))
 
 
 def site_modules(job: FederatedJob) -> dict[str, list[str]]:
@@ -137,25 +178,28 @@ def site_modules(job: FederatedJob) -> dict[str, list[str]]:
 
 def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -> bytes:
     """Pack the classes that the sites of a run on this machine import; raise `UsageError` if they cannot be sent."""
-    selection = _select(job, code, _for_sites(job, code), include)
+    trainers = [*_for_sites(job, code).values()]
+    selection = _select(job, code, trainers, include)
     try:
         content = _packed(selection)
     except UsageError as error:
         raise UsageError(f"{error.message}; send less, or ask the sites to install and list your classes") from None
     _describe(selection, code, len(content), has_sites=True)
+    _warn_of_arguments(trainers, selection, code)
     return content
 
 
-def _for_sites(job: FederatedJob, code: Code) -> list[_Trainer]:
-    """Return the user's classes that a federation's sites run. A site has its own libraries, like a custom image."""
+def _for_sites(job: FederatedJob, code: Code) -> dict[str, _Trainer]:
+    """Return the user's code that a federation's sites run. A site has its own libraries, like a custom image."""
     group = federation_group(job.spec)
     if group is None:
-        return []
-    trainers = []
+        return {}
+    trainers = {}
     for name, modules in site_modules(job).items():
-        if any(module_paths(code, module) for module in modules):
-            trainers.append(_Trainer(group.name, name.partition(":")[0], modules, has_image=True))
-    return trainers
+        trainers[name] = _Trainer(group.name, name.partition(":")[0], modules, has_image=True)
+    if command := script_of(group):
+        trainers[command.text] = _Trainer(group.name, "", [], has_image=True, command=command)
+    return {name: trainer for name, trainer in trainers.items() if trainer.is_in(code)}
 
 
 def _without_sites(job: FederatedJob, groups: list[str]) -> list[str]:
@@ -214,7 +258,7 @@ def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
             has_image = bool(group.image) or has_code
             name = None if has_code else stock_name(group.image)
             entries = entry_modules(group.trainer, apps)
-            yield _Trainer(group.name, group.trainer.partition(":")[0], entries, has_image, name)
+            yield _Trainer(group.name, module_of(group.trainer) or "", entries, has_image, name, script_of(group))
         if (module := module_of(spec.strategy.name)) and traits(spec).has_site_code and group.external is None:
             has_image = bool(group.image) or brings_code(group.template)
             yield _Trainer(group.name, module, entries=[module], has_image=has_image)
@@ -225,12 +269,34 @@ def _select(
 ) -> Selection:
     """Return the files that some trainers, and ``more`` modules, need."""
     spec = job.spec
-    modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries)]
+    modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries) if module]
+    commands = [trainer.command for trainer in trainers if trainer.command]
+    settings = [value for value in _argument_values(trainers) if value.endswith(_SETTINGS_IN_ARGUMENTS)]
     sources = filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups)))
     paths = [path for source in sources for path in _texts([source.path, (source.parameters or {}).get("testPath")])]
     with file_errors(code.folder):
-        texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters)])
-        return Selection(code, [*modules, *more], include, texts, paths)
+        texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters), settings])
+        scripts = [command.script for command in commands]
+        selection = Selection(code, [*modules, *more], include, texts, paths, scripts=scripts)
+    has_torchrun = any(command.torchrun_processes for command in commands)
+    if has_torchrun or (commands and _libraries(selection, ImportCertainty.OPTIONAL) & _ON_TORCH):
+        selection.libraries["torch"] = ImportCertainty.CERTAIN
+    return selection
+
+
+def _argument_values(trainers: Iterable[_Trainer]) -> list[str]:
+    """Return the arguments of the scripts; of ``--config=a.yaml``, the part after the equals sign."""
+    arguments = [argument for trainer in trainers if trainer.command for argument in trainer.command.args]
+    return [argument.split("=", 1)[-1] for argument in arguments]
+
+
+def _warn_of_arguments(trainers: Iterable[_Trainer], selection: Selection, code: Code) -> None:
+    """Warn if an argument is the relative path of something here that the script will not find there."""
+    sent = {path for name in selection.files for path in (Path(name), *Path(name).parents)}
+    paths = {Path(value) for value in _argument_values(trainers)} - sent
+    if missed := sorted(str(path) for path in paths if not path.anchor and os.path.lexists(code.folder / path)):
+        remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
+        warn(f"warning: args name {shortened(missed, SHOWN, ', ')}, which is not sent; {remedy}")
 
 
 def _texts(value: object) -> Iterator[str]:
@@ -256,12 +322,13 @@ def _recipe(libraries: set[str], copies: Iterable[str] = ()) -> str:
 
 
 def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
-    absent = lacking(map(library_of, trainer.entries), has_torch=False)
+    absent = [trainer.title] if trainer.command else lacking(map(library_of, trainer.entries), has_torch=False)
     if not absent or image is Image.CUSTOM:
         return
-    problem = f"group {trainer.group} names no image, and {', '.join(trainer.entries)} is not in {code.folder}"
+    problem = f"group {trainer.group} names no image, and {trainer.title} is not in {code.folder}"
     copies = [f"{name}.py" if name in trainer.entries else name for name in absent]
-    remedy = _recipe({library_of(trainer.module)} - set(absent), copies)
+    library = "torch" if trainer.command else library_of(trainer.module)
+    remedy = _recipe({library} - set(absent), copies)
     if image is Image.STOCK:
         raise UsageError(f"{problem}; put it there, or into an image", remedy=remedy)
     warn(f"warning: {problem}; the job fails unless the chart's image has it. {remedy}")

@@ -46,6 +46,8 @@ class Selection:
         include: Glob patterns of more files.
         texts: Values of the manifest, which may name files or modules.
         data: Paths of the job's data.
+        scripts: The relative paths of the scripts that pods run. Their imports are also sought beside them.
+        stays_here: The files are only read, so Python files are not left out for their secrets or their place.
 
     Raises:
         UsageError: If an imported module is invalid or would be left out, or a pattern matches nothing.
@@ -58,6 +60,9 @@ class Selection:
         include: Iterable[str] = (),
         texts: Iterable[str] = (),
         data: Iterable[str] = (),
+        *,
+        scripts: Iterable[str] = (),
+        stays_here: bool = False,
     ) -> None:
         self.files: dict[str, bytes] = {}
         self.sizes: dict[str, int] = {}
@@ -66,6 +71,9 @@ class Selection:
         self.libraries: dict[str, ImportCertainty] = {}
         """Imported names that are not the user's."""
         self._code = code
+        self._stays_here = stays_here
+        self._scripts = sorted({code.folder / script for script in scripts})
+        self._script_folders = sorted({script.parent for script in self._scripts} - {code.folder})
         self._manifest_texts = set(texts)
         self._texts = set(self._manifest_texts)
         self._rules = Exclusions(code.folder, [(code.folder / path).resolve() for path in data])
@@ -73,6 +81,7 @@ class Selection:
         self._exact_includes = {code.folder / pattern for pattern in include}
         self._included = {path for pattern in include for path in _matches(code.folder, pattern)}
         self._queue = [(path, ImportCertainty.SPARE) for path in sorted(self._included)]
+        self._queue += [(script, ImportCertainty.CERTAIN) for script in self._scripts]
         for module in modules:
             self._import(module, ImportCertainty.CERTAIN)
         while self._queue:
@@ -86,12 +95,26 @@ class Selection:
             if name.rpartition("/")[2] in file_names and why in _WORTH_A_WARNING
         ]
         """Files that are left out although the code names them."""
+        if self._scripts:  # these usually open their data by a relative path
+            self.missed += self._missed_folders()
+
+    def _missed_folders(self) -> list[str]:
+        """Return the folders with which a string of the code begins, and from which nothing is sent."""
+        named = {f"{text.removeprefix('./').partition('/')[0]}/" for text in self._texts}
+        not_inputs = (Why.RUNS, Why.ENVIRONMENT)
+        unsent = {
+            f"{name.partition('/')[0]}/" for name, why in self.left_out.items() if "/" in name and why not in not_inputs
+        }
+        covered = {f"{name.partition('/')[0]}/" for name in (*self.sizes, *self.missed)}
+        return sorted((named & unsent) - covered)
 
     def _name(self, path: Path) -> str:
         return path.relative_to(self._code.folder).as_posix()
 
     def _import(self, name: str, need: ImportCertainty) -> None:
         paths = module_paths(self._code, name)
+        for folder in self._script_folders:
+            paths += module_paths(Code(folder), name)
         self._queue += [(path, need) for path in paths]
         if not paths:
             self.libraries[name] = max(need, self.libraries.get(name, need))
@@ -116,14 +139,14 @@ class Selection:
         name = self._name(path)
         is_needed = need is not ImportCertainty.SPARE
         try:
-            source = references(self.files[name], name)
+            source = references(self.files[name], name, is_main=path in self._scripts)
         except (SyntaxError, ValueError) as error:
             if not is_needed:
                 return
             raise UsageError(f"{path} is not valid Python: {error}") from None
         if is_needed:
             self._texts |= source.texts
-        is_in_package = path.parent != self._code.folder
+        is_in_package = path.parent not in (self._code.folder, *self._script_folders)
         if is_in_package and (is_needed or path.name == "__init__.py"):
             self._queue.append((path.parent, ImportCertainty.SPARE))
         for module, import_need in source.imports:
@@ -139,7 +162,7 @@ class Selection:
         if name in self.sizes:
             return
         cell = self._code.modules.get(name)
-        is_named = path in self._exact_includes
+        is_named = path in self._exact_includes or (self._stays_here and path.suffix == ".py")
         if cell is None and not (path.is_file() and name.isprintable()):
             return
         is_exempt = cell is not None or (is_named and not self._rules.is_private(path))

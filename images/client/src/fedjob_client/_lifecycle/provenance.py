@@ -19,7 +19,7 @@ from typing import Final
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._lifecycle.data_files import MAX_LISTED_FILES, DataFiles
-from fedjob_client._lifecycle.source_code import code_folders, read_sources
+from fedjob_client._lifecycle.source_code import Sources, code_folders, read_script, read_sources
 from fedjob_client._policy.job_columns import column_filter, names_outcome
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.locks import first_value
@@ -29,11 +29,12 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._records.provenance import Provenance
 from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._steps.loading import extend_path, offered
 from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import Kind
+from fedjob_protocol._user_code.scripts import find_script
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
@@ -108,6 +109,10 @@ class ProvenanceTracker:
         name = self._config.trainer
         if not name:
             return None
+        if is_script(name):
+            path = self._config.trainer_path
+            file = find_script(name, path)
+            return self._fingerprint_of(name, read_script(file, code_folders(path))) if file else None
         flower_app = self._config.model.parameters.get("clientapp")
         return self._code_fingerprint(name, entry_modules(name, [flower_app]))
 
@@ -122,7 +127,10 @@ class ProvenanceTracker:
 
     def _code_fingerprint(self, name: str, modules: list[str]) -> str | None:
         folders = code_folders(self._config.trainer_path)
-        digests, stale = read_sources(modules, folders)
+        return self._fingerprint_of(name, read_sources(modules, folders))
+
+    def _fingerprint_of(self, name: str, sources: Sources) -> str | None:
+        digests, stale = sources
         if stale and self._is_member:
             is_started_by_agent = mandate_of(self._settings.site) is not None
             program = "site's agent" if is_started_by_agent else "client"

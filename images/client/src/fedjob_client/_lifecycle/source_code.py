@@ -52,7 +52,25 @@ def read_sources(entries: Iterable[str], folders: Sequence[Path] = ()) -> Source
     user_folders = list(folders)
     for entry_homes in homes.values():
         user_folders += [home for home in entry_homes if home.name not in _LIBRARY_FOLDERS]
+    return _follow(pending, homes, user_folders)
 
+
+def read_script(file: Path, folders: Sequence[Path] = ()) -> Sources:
+    """Hash a script, and all that it imports from beside it or from ``folders``.
+
+    None of that can be stale, since a script starts in a new process.
+    """
+    try:
+        text = _text(file)
+    except OSError:  # its start reports that
+        return Sources(digests={}, stale=[])
+    user_folders = [folder for folder in (file.parent, *folders) if folder.name not in _LIBRARY_FOLDERS]
+    imported = _follow(list(_imports(text, "")), {}, user_folders)
+    return Sources(digests={"__main__": sha256(text).hexdigest(), **imported.digests}, stale=[])
+
+
+def _follow(pending: list[str], homes: dict[str, list[Path]], user_folders: Sequence[Path]) -> Sources:
+    """Hash the pending modules and their imports. A name without known ``homes`` is sought in the user's folders."""
     sources = Sources(digests={}, stale=[])
     seen = {""}  # the parent of a top-level module
     while pending and len(sources.digests) < MAX_MODULES:

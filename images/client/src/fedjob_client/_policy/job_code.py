@@ -20,7 +20,7 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._packages import OUR_PACKAGES
-from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._user_code.archive import unpack
 from fedjob_protocol._user_code.imports import ImportCertainty, references
 from fedjob_protocol._user_code.settings import entry_modules
@@ -36,10 +36,16 @@ class CodeOutline:
     """The modules of an archive, and the libraries that a site's part of the job imports."""
 
     modules: frozenset[str]
+    top_level_names: frozenset[str]
+    """The first parts of those modules, and of the modules beside the script."""
     libraries: Mapping[str, ImportCertainty]
+    script: str | None = None
+    """The job's script, if it is in the archive."""
 
     def has(self, reference: str | None) -> bool:
-        """Return whether ``module:Class`` comes from the archive."""
+        """Return whether ``module:Class`` or a script comes from the archive."""
+        if is_script(reference):
+            return reference == self.script
         return module_of(reference or "") in self.modules
 
     def missing(self, least: ImportCertainty) -> list[str]:
@@ -49,8 +55,7 @@ class CodeOutline:
 
     def check(self) -> None:
         """Raise `RefusedError` if a module has the name of an installed one, or a library is missing."""
-        top_level_names = {module.partition(".")[0] for module in self.modules}
-        for top in sorted(top_level_names):
+        for top in sorted(self.top_level_names):
             if top in _OURS or top in sys.stdlib_module_names or _is_taken(top):
                 problem = f"the site has a module {top!r} already, and one would hide the other"
                 raise RefusedError(f"code: {problem}; rename it in the job's code")
@@ -95,16 +100,26 @@ def outline(folder: Path, digest: str, config: ClientConfig) -> CodeOutline:
     """Follow the imports of a job's trainer and algorithm through its archive; raise `RefusedError`."""
     flower_apps = map(config.model.parameters.get, ("clientapp", "serverapp"))
     entries = (*entry_modules(config.trainer or "", flower_apps), module_of(config.site_algorithm.name))
-    return _outline(folder, digest, tuple(filter(None, entries)))
+    script = config.trainer if is_script(config.trainer) else None
+    return _outline(folder, digest, tuple(filter(None, entries)), script)
 
 
 @lru_cache(64)
-def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline:
-    """Walk the imports from the entry modules. A chain of imports is as certain as its least certain link."""
+def _outline(folder: Path, digest: str, entries: tuple[str, ...], script: str | None) -> CodeOutline:
+    """Walk the imports from the entries and the script. A chain of imports is as certain as its least certain link."""
     files = code_files(folder, digest)
     modules = _module_files(files)
     certainties: dict[str, ImportCertainty] = {}
     pending = [(entry, ImportCertainty.CERTAIN) for entry in entries if entry in modules]
+    importable = list(files)
+    sent_script = script if script and _has_script(files, script) else None
+    if sent_script:
+        # Python imports from a script's folder first, so the files there are top-level modules too.
+        prefix = sent_script.removesuffix(PurePosixPath(sent_script).name)
+        beside = [name.removeprefix(prefix) for name in files if name.startswith(prefix)]
+        modules |= {module: prefix + name for module, name in _module_files(beside).items()}
+        importable += beside
+        pending += _imports(files[sent_script], sent_script, is_main=True)
     while pending:
         name, certainty = pending.pop()
         is_known = name in certainties and certainties[name] >= certainty
@@ -116,13 +131,26 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...]) -> CodeOutline
         if path := modules.get(name):
             for imported, link_certainty in _imports(files[path], path):
                 pending.append((imported, min(certainty, link_certainty)))
-    in_archive = {name.partition("/")[0].removesuffix(".py") for name in files}
+    in_archive = {name.partition("/")[0].removesuffix(".py") for name in importable}
     libraries = {}
     for name, certainty in certainties.items():
         is_top_level = "." not in name
         if is_top_level and name not in in_archive:
             libraries[name] = certainty
-    return CodeOutline(modules=frozenset(modules), libraries=libraries)
+    return CodeOutline(
+        modules=frozenset(_module_files(files)),
+        top_level_names=frozenset(module.partition(".")[0] for module in modules),
+        libraries=libraries,
+        script=sent_script,
+    )
+
+
+def _has_script(files: Mapping[str, bytes], script: str) -> bool:
+    """Return whether an archive has a script; raise `RefusedError` if that depends on the file system."""
+    for name in files:
+        if name != script and _folded(name) == _folded(script):
+            raise RefusedError(f"code: {quote(name)} would run in place of {script} on some systems; rename it")
+    return script in files
 
 
 def _module_files(files: Iterable[str]) -> dict[str, str]:
@@ -142,10 +170,10 @@ def _is_portable(name: str) -> bool:
     return not any(part.endswith((".", " ")) for part in name.split("/"))
 
 
-def _imports(source: bytes, path: str) -> Iterable[tuple[str, ImportCertainty]]:
+def _imports(source: bytes, path: str, *, is_main: bool = False) -> Iterable[tuple[str, ImportCertainty]]:
     try:
         with warnings.catch_warnings(action="ignore"):
-            return references(source, path).imports
+            return references(source, path, is_main=is_main).imports
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         python = f"Python {sys.version_info.major}.{sys.version_info.minor}"
         raise RefusedError(f"code: {quote(path)} is not valid in the site's {python}: {error}; correct it") from None

@@ -15,6 +15,7 @@ from fedjob_client._policy.policy import Required, SiteFile, SitePolicy
 from fedjob_client._policy.refusal import refuse
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._policy.method_rules import code_objections
+from fedjob_protocol._policy.script_commands import trainer_entry
 
 
 class JobPolicy(SiteFile):
@@ -86,8 +87,8 @@ def _with_code(site: SitePolicy, mandate: Mandate) -> dict[str, Any]:
     code = outline(mandate.folder, digest, config)
     code.check()
     trainers = site.trainers
-    if config.trainer is not None and code.has(config.trainer):
-        trainers = (*trainers, config.trainer)
+    if (entry := trainer_entry(config)) and code.has(config.trainer):
+        trainers = (*trainers, entry)
     algorithms = site.algorithms
     if code.has(config.site_algorithm.name):
         algorithms = (*algorithms, config.site_algorithm.name)

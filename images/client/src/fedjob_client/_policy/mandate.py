@@ -14,6 +14,7 @@ from pydantic import Field
 from fedjob_client._policy.policy import SecureRule
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.names import Label
+from fedjob_protocol._policy.script_commands import trainer_entry
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message, Sha256Digest, is_absent
@@ -51,9 +52,9 @@ def state_name(config: ClientConfig) -> str:
     """Return the name of the folder, in the state directory, for all that a job keeps between its rounds.
 
     The federation's server chooses a job's id, and could repeat one to reach another job's state. So the name also
-    depends on model, data, trainer and privacy.
+    depends on model, data, trainer, a script's arguments, and privacy.
     """
-    digest = digest_of("state", config.job_uid, config.model, config.data, config.trainer, config.privacy)
+    digest = digest_of("state", config.job_uid, config.model, config.data, trainer_entry(config), config.privacy)
     return STATE_PREFIX + digest[-32:]
 
 

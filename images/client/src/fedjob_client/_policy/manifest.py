@@ -20,11 +20,20 @@ from fedjob_protocol._messages.group_data import effective_data, united_paramete
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
-from fedjob_protocol.config import ClientConfig, DataConfig, DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.config import (
+    ClientConfig,
+    DataConfig,
+    DataOverride,
+    DataSpec,
+    Device,
+    ModelConfig,
+    ScriptArguments,
+    TorchrunProcesses,
+)
 from fedjob_protocol.wire import Answer, Name
 
 _log = logging.getLogger(__name__)
@@ -59,6 +68,8 @@ class _Strategy(_Part, StrategySettings, extra="ignore"):
 class _Group(_Part):
     name: Name
     trainer: str | None = None
+    args: ScriptArguments = ()
+    torchrun_processes: TorchrunProcesses | None = None
     device: Device = Device.AUTO
     data: DataOverride | None = None
 
@@ -150,6 +161,9 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
         data=DataConfig(**data),
         trainer=group.trainer,
+        args=group.args,
+        torchrun_processes=group.torchrun_processes,
+        clients=1 if is_script(group.trainer) else None,
         device=group.device,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.get("epochs"),

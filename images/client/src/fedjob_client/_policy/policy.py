@@ -195,7 +195,7 @@ class SitePolicy(Message):
     data: Mapping[str, SiteData] = Field(default={})
     """Data sets that jobs may use, by name."""
     trainers: tuple[str, ...] = ()
-    """``package.module:Class``, or ``builtin:`` and the name of a model."""
+    """``package.module:Class``, a script with all its arguments, or ``builtin:`` and the name of a model."""
     bases: ListedBases = ()
     """The pretrained models that built-in trainers may load."""
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", "FedNova", "Scaffold")

@@ -8,7 +8,9 @@ from collections.abc import Mapping
 from importlib.machinery import PathFinder
 
 from fedjob_client.errors import ClientError, TrainerError
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._user_code.folder import enter_code_folder
+from fedjob_protocol._user_code.scripts import find_script
 from fedjob_protocol._user_code.settings import ConfigWithCode, dockerfile, entry_modules
 from fedjob_protocol.config import ClientConfig
 
@@ -23,16 +25,23 @@ def with_code(config: ClientConfig, environment: Mapping[str, str]) -> ClientCon
     """
     if not isinstance(config, ConfigWithCode) or not (config.trainer or config.algorithm):
         return config
-    flower_app = config.model.parameters.get("clientapp")
-    modules = entry_modules(config.trainer, [flower_app]) if config.trainer else []
     may_use_image = not config.needs_code
-    if may_use_image and all(map(_is_installed, modules)):
+    if may_use_image and _is_in_image(config):
         _log.warning("using the image's trainer, not the submitted code; to change that, submit with --code")
         return config
     try:
         return config.model_copy(update={"trainer_path": enter_code_folder(environment)})
     except ValueError as error:
         raise TrainerError(str(error)) from None
+
+
+def _is_in_image(config: ClientConfig) -> bool:
+    if config.trainer is None:
+        return True
+    if is_script(config.trainer):
+        return find_script(config.trainer) is not None
+    flower_app = config.model.parameters.get("clientapp")
+    return all(map(_is_installed, entry_modules(config.trainer, [flower_app])))
 
 
 def _is_installed(module: str) -> bool:

@@ -24,6 +24,7 @@ from fedjob_client._tasks.turns import Turns
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._numerics.seeds import training_seed
+from fedjob_protocol._policy.script_commands import trainer_entry
 from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE
 from fedjob_protocol._privacy.identities import IdentityKey
 from fedjob_protocol._privacy.secure_api import digest_of
@@ -87,7 +88,7 @@ class SecureJob:
             columns = wanted or [hashed(name) for name in self.order.model.names]
         parties = sorted(rule.parties.values())
         allowances = sorted(set(rule.allow))
-        parts: list[object] = [parties, allowances, self.config.trainer, data, columns]
+        parts: list[object] = [parties, allowances, trainer_entry(self.config), data, columns]
         mandate = mandate_of(self.site)
         if mandate and mandate.analysis.code:
             parts.append(mandate.analysis.code)

@@ -7,6 +7,7 @@ There are three cases: an analysis without a model, a model that was *trained* f
 from collections.abc import Iterator
 from typing import Final
 
+from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, model_title
 from fedjob_operator._report.methods.regression import assumptions
@@ -26,6 +27,9 @@ def training(results: JobResults) -> Iterator[str]:
         yield _trained(results)
     else:
         yield _fitted(results, fit)
+    # The arguments are left out: they may name a site's files, and all sites get the report.
+    if scripts := sorted({command.script for command in scripts_of(results.job.spec).values()}):
+        yield f"Local training used {' and '.join(f'the script {name}' for name in scripts)}."
     if results.job.spec.model.init_from:
         yield "Training started from an earlier model."
     yield from assumptions(results)

@@ -59,6 +59,7 @@ OTHER_VALUES = {
     "vectorize": True,
     "baseline": {},
     "training": {"batchSize": 2},
+    **dict.fromkeys(["torchrun_processes", "clients", "startup_seconds"], 2),
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",
     "model_url": "http://127.0.0.1/model",

@@ -22,6 +22,7 @@ from fedjob_protocol._policy.terms import SiteTerms
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.config import ClientConfig
@@ -79,6 +80,8 @@ def _training(analysis: JobScope) -> Iterator[str]:
     rate = f"{training.learning_rate:g}"
     if analysis.lowers_learning_rate:
         rate = f"at most {rate}"
+    if is_script(config.trainer):
+        yield from _script(config)
     yield f"{length}, in batches of {training.batch_size}, with {training.optimizer.name} and a learning rate of {rate}"
 
     further = {
@@ -101,6 +104,18 @@ def _training(analysis: JobScope) -> Iterator[str]:
     yield f"The coordinator says that it combines the sites {weights}, with {literal(strategy)}."
 
 
+def _script(config: ClientConfig) -> Iterator[str]:
+    launcher = f", under torchrun with {config.torchrun_processes} processes" if config.torchrun_processes else ""
+    yield f"It runs the script {literal(config.trainer)}{launcher}."
+    if config.args:
+        # In ASCII, so that no letter can be invisible, or pass for another.
+        yield f"Its arguments, which can point it at any file of this site: {json.dumps(config.args)}"
+    else:
+        yield "The script gets no arguments."
+    yield f"It is told that the job has {config.clients} clients. Check that it still uses all of this site's data."
+    yield "The script decides how long and how it trains. The following settings count only if it reads them."
+
+
 def _local_baseline(config: ClientConfig) -> Iterator[str]:
     effort = "which doubles the time of training" if config.traits.trains else "from its own rows"
     yield f"This site also makes such a model alone, {effort}."
@@ -111,7 +126,9 @@ def _local_baseline(config: ClientConfig) -> Iterator[str]:
 def _columns(mandate: Mandate, data_parameters: Mapping[str, object]) -> Iterator[str]:
     config = mandate.config
     reads_images_or_texts = config.trainer is None and model_traits(config.model.name).data_set is not None
-    if reads_images_or_texts:
+    if is_script(config.trainer):
+        yield "Columns: the script reads the file itself, so it can use all, also those that the policy withholds"
+    elif reads_images_or_texts:
         names = [str(data_parameters[key]) for key in (*TEXT_COLUMNS, "label") if data_parameters.get(key)]
         if names:  # a folder of images has no columns
             yield f"Columns: {', '.join(names)}"
@@ -147,7 +164,9 @@ def _settings(analysis: JobScope) -> dict[str, object]:
     config = analysis.config
     unexplained = policy_of(config).unexplained_parameters(config)
     workload_explains_algorithm = unexplained is not None
-    general = {"seed", "device", "max_model_bytes"}
+    general = {"seed", "device", "max_model_bytes", "startup_seconds"}
+    if not (is_script(config.trainer) and config.traits.trains) or config.traits.fits_regression:
+        general |= {"args", "torchrun_processes", "clients"}  # only the lines on a script's training have them
     other_settings = {
         **config.model_dump(mode="json", by_alias=True, exclude_defaults=True, include=general),
         **config.data.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name", "parameters"}),

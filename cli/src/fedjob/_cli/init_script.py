@@ -1,0 +1,112 @@
+"""``fedjob init --script``: write the manifest for a training script, which is read but not run."""
+
+import shlex
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from fedjob._cli.new_manifest import check_new_manifest, write_manifest
+from fedjob._cli.output import answer
+from fedjob._cluster.code.script_reading import ScriptUse, script_use
+from fedjob._errors import ManifestError, UsageError, file_errors
+from fedjob._local.code import Code
+from fedjob._manifest.checks import problems_here
+from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.request import CatalogueSource
+from fedjob._manifest.script_draft import CLIENTS, located_command, script_document
+from fedjob._manifest.writing import manifest_text
+from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_protocol._policy.script_commands import ScriptCommand
+
+if TYPE_CHECKING:
+    from fedjob._cluster.client import Cluster
+
+_TITLE: Final = "Each client runs the script. Use this file with `fedjob try`, `fedjob run` or `fedjob submit`."
+_HINTS: Final = (
+    (
+        'A group can have `args: [--lr, "0.1"]`, `gpus: 1`, `torchrunProcesses: 2`, and `data: {path: FOLDER}`, which '
+        "script.context().data_path() returns."
+    ),
+    (
+        "On a cluster, clientState gives each client a volume, so that the script's state survives its pod. "
+        "Allow three times the size of that state; with Adam, that is six times the size of the trained weights."
+    ),
+)
+
+
+def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None", *, force: bool) -> None:
+    """Write the manifest; raise `FedjobError` if the options are wrong, or the script has no rounds."""
+    folder = check_new_manifest(file, "quote the script's arguments within --script", force=force)
+    command = located_command(options["script"], folder)
+    with file_errors(folder / command.script):
+        use = script_use(Code(folder), command.script)
+    if not use.has_rounds:
+        raise UsageError(f"{command.script} calls neither script.rounds nor script.federate", remedy=use.lines_to_add)
+    if options["federation"]:
+        _for_federation(file, command, use, options, cluster, force=force)
+        return
+    document = _document(command, use, options)
+    notes = list(_notes(command.script, use))
+    if not use.has_context:
+        notes.append("the script does not call script.context(), so all clients may train on the same data")
+    if folder != Path.cwd().resolve():
+        notes.append(f"the script will start in {folder}, and so will its relative paths")
+    lines = [f"note: {note}" for note in notes]
+    write_manifest(file, manifest_text(document, above=[_TITLE, *lines], below=_HINTS), force=force)
+    answer(
+        {"files": [str(file)], "notes": notes},
+        *lines,
+        f"wrote {file}",
+        f"check one client with: fedjob try {shlex.quote(str(file))}",
+        f"run it with: fedjob run {shlex.quote(str(file))}",
+    )
+
+
+def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any]) -> dict[str, Any]:
+    clients = {"name": "clients", "replicas": options["clients"] or CLIENTS}
+    document = script_document(command, clients, evaluates=use.evaluates)
+    if options["secure_aggregation"]:
+        document["spec"]["privacy"] = {"secureAggregation": {}}
+    job = check_document(document, options["overrides"])
+    on_cluster = unsupported_on_cluster(job.spec)
+    if problems := [problem for problem in problems_here(job) if problem in on_cluster]:
+        raise ManifestError(problems)
+    return apply_overrides(document, options["overrides"])
+
+
+def _notes(script: str, use: ScriptUse) -> Iterator[str]:
+    if use.evaluates:
+        yield f"{script} has an evaluation, so each client can evaluate the global model"
+    else:
+        how = "give the trainer validation data" if use.has_framework else "pass evaluate= to script.rounds"
+        yield f"no evaluation was found in {script}; to have one, {how}, and set evaluation.modes to [Clients]"
+    if use.lacks_report:
+        yield "each round has to report; end the loop's body with: epoch.report(num_examples=len(dataset))"
+    if not use.keeps_state:
+        yield "the script keeps nothing across a restart; pass its optimizer and schedule as keep= to script.rounds"
+
+
+def _for_federation(
+    file: Path,
+    command: ScriptCommand,
+    use: ScriptUse,
+    options: Mapping[str, Any],
+    cluster: "Cluster | None",
+    *,
+    force: bool,
+) -> None:
+    from fedjob._cli.init_federation import write_for_federation  # noqa: PLC0415 - only for a federation
+    from fedjob._federation.hub import running_hub  # noqa: PLC0415 - only for a federation
+    from fedjob._federation.script_draft import draft_for_script  # noqa: PLC0415 - only for a federation
+
+    if options["clients"]:
+        raise UsageError("--clients is not for a federation, which has one client at each site; omit it")
+    name = options["federation"]
+    folder = file.parent.resolve()
+    offers = running_hub(name, cluster, folder).offers()
+    source = CatalogueSource(federation=name, offers=offers, data=options["data"], secure=options["secure_aggregation"])
+    draft = draft_for_script(command, Code(folder), source, options["overrides"], evaluates=use.evaluates)
+    draft = replace(draft, notes=(*_notes(command.script, use), *draft.notes))
+    write_for_federation(file, draft, name, cluster, local_baseline=None, force=force)

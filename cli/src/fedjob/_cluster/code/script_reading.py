@@ -1,0 +1,129 @@
+"""Read from a script's source how it uses fedjob, without running it.
+
+The results serve drafts and advice, which the user sees and can overrule. What a job does never depends on them: the
+running script declares that itself.
+"""
+
+import ast
+import warnings
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob._cluster.code.selection import Selection
+from fedjob._errors import UsageError
+from fedjob._local.code import Code
+from fedjob._observer import warn
+from fedjob_operator._api.resolve import scripts_of
+from fedjob_operator._api.spec import FederatedJobSpec
+
+_PACKAGE: Final = "fedjob_client.script"
+_FRAMEWORKS: Final = frozenset({"transformers", "trl", "lightning", "pytorch_lightning"})
+_LOOP_LINES: Final = """\
+Add these lines, with your own names. The script will still run alone.
+    from fedjob_client import script
+    for epoch in script.rounds(model, keep=[optimizer], alone=epochs):  # in place of the loop over the epochs
+        ...
+        epoch.report(num_examples=len(dataset))  # at the end of the loop's body
+Choose each client's data by script.context().index."""
+_TRAINER_LINES: Final = """\
+Add these lines, with your own names. The script will still run alone.
+    from fedjob_client import script
+    script.federate(trainer)  # before trainer.train() or trainer.fit(...)
+Choose each client's data by script.context().index."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScriptUse:
+    """The calls in a script, and in the user's modules that it imports."""
+
+    has_rounds: bool
+    """It calls ``script.rounds`` or ``script.federate``."""
+    lacks_report: bool
+    has_context: bool
+    evaluates: bool
+    """False also if that is known only when it runs."""
+    keeps_state: bool
+    has_framework: bool
+    """It creates a trainer of transformers, TRL or Lightning."""
+
+    @property
+    def lines_to_add(self) -> str:
+        """The instructions for a script without rounds."""
+        return _TRAINER_LINES if self.has_framework else _LOOP_LINES
+
+
+def script_use(code: Code, script: str) -> ScriptUse:
+    """Read a script in the user's folder; raise `UsageError` if it is not valid Python, or `OSError`."""
+    with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the script runs
+        selection = Selection(code, (), scripts=[script], stays_here=True)
+        nodes = list(_nodes(source for name, source in selection.files.items() if name.endswith(".py")))
+    calls = [node for node in nodes if isinstance(node, ast.Call)]
+    loops = _calls_of("rounds", nodes)
+    is_federated = bool(_calls_of("federate", nodes))
+    libraries = {name.partition(".")[0] for name in selection.libraries}
+    creates_trainer = any(ast.unparse(call.func).endswith("Trainer") for call in calls)
+    reports = any(isinstance(node, ast.Attribute) and node.attr == "report" for node in nodes)
+    return ScriptUse(
+        has_rounds=bool(loops) or is_federated,
+        lacks_report=bool(loops) and not reports,
+        has_context=bool(_calls_of("context", nodes)),
+        evaluates=_passes(loops, "evaluate") or (is_federated and _has_validation(calls, nodes)),
+        keeps_state=is_federated or any(word.arg in ("keep", None) for call in loops for word in call.keywords),
+        has_framework=creates_trainer and bool(libraries & _FRAMEWORKS),
+    )
+
+
+def warn_of_missing_lines(spec: FederatedJobSpec, code: Code) -> None:
+    """Warn of each script that would train to its end without joining a round. A library may make the calls for it."""
+    for script in sorted({command.script for command in scripts_of(spec).values()}):
+        with suppress(UsageError, OSError):  # other checks report a file that cannot be used
+            if not (code.folder / script).is_file():
+                continue
+            use = script_use(code, script)
+            if not use.has_rounds:
+                warn(f"warning: {script} calls neither script.rounds nor script.federate. {use.lines_to_add}")
+
+
+def _nodes(sources: Iterable[bytes]) -> Iterator[ast.AST]:
+    for source in sources:
+        with suppress(SyntaxError, ValueError):  # a module of a package that the script does not import
+            yield from ast.walk(ast.parse(source))
+
+
+def _calls_of(function: str, nodes: list[ast.AST]) -> list[ast.Call]:
+    """Return the calls of one of our functions, under whichever name the code has imported it."""
+    whole_name = f"{_PACKAGE}.{function}"
+    spellings = {whole_name}
+    for local, imported in _imported_names(nodes):
+        if f"{whole_name}.".startswith(f"{imported}."):
+            spellings.add(local + whole_name.removeprefix(imported))
+        elif imported == f"{_PACKAGE}.*":
+            spellings.add(function)
+    return [node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func) in spellings]
+
+
+def _imported_names(nodes: list[ast.AST]) -> Iterator[tuple[str, str]]:
+    """Yield each name that an import binds, with what it stands for."""
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            yield from ((alias.asname or alias.name, alias.name) for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            yield from ((alias.asname or alias.name, f"{node.module}.{alias.name}") for alias in node.names)
+
+
+def _passes(calls: Iterable[ast.Call], keyword: str) -> bool:
+    """Return whether a call has an argument, other than ``None`` or a choice such as ``x if wanted else None``."""
+    values = [word.value for call in calls for word in call.keywords if word.arg == keyword]
+    return any(not isinstance(value, ast.Constant | ast.IfExp) for value in values)
+
+
+def _has_validation(calls: list[ast.Call], nodes: list[ast.AST]) -> bool:
+    """Return whether a trainer of transformers or of Lightning gets data to validate on."""
+    if _passes(calls, "eval_dataset"):
+        return True
+    methods = {node.name for node in nodes if isinstance(node, ast.FunctionDef)}
+    fits = [call for call in calls if ast.unparse(call.func).endswith(".fit")]
+    has_two_loaders = any(call.args[2:] for call in fits) or _passes(fits, "val_dataloaders")
+    return "validation_step" in methods and (has_two_loaders or "val_dataloader" in methods)

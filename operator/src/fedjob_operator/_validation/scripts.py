@@ -1,0 +1,63 @@
+"""Refuse the settings that a training script cannot follow.
+
+A script runs as a process of its own for each client, and has its own training loop. So it cannot share a process, and
+nothing that changes or replaces the loop of a `TorchTrainer` reaches it. The checks run before a job is accepted.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import algorithm_title, scripts_of, traits
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.types import dump
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._registry.references import is_script
+
+ONLY_FOR_SCRIPTS: Final = "is only for a script; set trainer to one, such as train.py, or remove it"
+NO_HOSTS: Final = "must be 1, since each client runs the script in a process of its own; remove it"
+NO_SERVERS: Final = "must be 0, since a script cannot predict; get the model with `fedjob model pull`"
+_LOOP_SETTINGS: Final = ("localSteps", "mixedPrecision", "gradientAccumulation", "maxGradNorm")
+
+
+def script_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the fields that need a script, or contradict one. The CRD states these rules in CEL, too."""
+    for position, group in enumerate(spec.client_groups):
+        path = f"spec.clientGroups[{position}]"
+        has_script = is_script(group.trainer)
+        if group.args is not None and not has_script:
+            yield Problem(f"{path}.args", ONLY_FOR_SCRIPTS)
+        if group.torchrun_processes is not None and not has_script:
+            yield Problem(f"{path}.torchrunProcesses", ONLY_FOR_SCRIPTS)
+        if has_script and group.clients_per_pod not in (None, 1):
+            yield Problem(f"{path}.clientsPerPod", NO_HOSTS)
+    if spec.serve.replicas and is_script(spec.client_groups[0].trainer):  # the servers have that group's trainer
+        yield Problem("spec.serve.replicas", NO_SERVERS)
+
+
+def script_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the features that do not work if any group runs a script."""
+    scripts = scripts_of(spec)
+    for position, command in scripts.items():
+        path = f"spec.clientGroups[{position}]"
+        if any("\0" in argument for argument in command.args):
+            yield Problem(f"{path}.args", "has a null character, which no command line can hold; remove it")
+        if differential(spec.privacy, PrivacyUnit.RECORD):
+            cause = "a script has its own training loop, so its examples cannot be clipped"
+            yield Problem(f"{path}.trainer", f"{cause}; use unit Client, or a TorchTrainer")
+        if traits(spec).trains and traits(spec).has_queries:  # an analysis refuses every custom trainer
+            cause = f"{algorithm_title(spec)} has queries within a round, which a script cannot answer"
+            yield Problem(f"{path}.trainer", f"{cause}; use another strategy, or a TorchTrainer")
+    if scripts:
+        yield from _training_problems(spec)
+
+
+def _training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    settings = dump(spec.training)
+    for name in _LOOP_SETTINGS:
+        if name in settings:
+            remedy = "remove it, and set that in the script or its args"
+            yield Problem(f"spec.training.{name}", f"does not reach the training loop of a script; {remedy}")
+    if spec.training.local_baseline:
+        remedy = "remove it, and run the script alone to compare"
+        yield Problem("spec.training.localBaseline", f"trains a second model, but a script has only one; {remedy}")
