@@ -1,7 +1,8 @@
 """Watch the jobs of a cluster, and drive each in its own task while this operator holds the Lease.
 
 The Lease is the Kubernetes object that elects one operator. `Watches` pass events to the `Supervisor`, which keeps a
-`JobDriver` for each job.
+`JobDriver` for each job. A finished or suspended job *rests*: its driver reacts to events and deadlines, and leaves
+the search for lost events to the `Sweep`.
 
 kopf watches jobs and pods in its own thread and event loop: it cancels all tasks of its loop when it ends, and it ends
 when one watch fails. Then it is restarted, while jobs are driven as before. Only low-level event handlers are used, so
@@ -54,6 +55,7 @@ from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_logs import read_log
 from fedjob_operator._adapters.kube.pods import WATCHED, KubePods
 from fedjob_operator._adapters.kube.store import KubeJobStore
+from fedjob_operator._adapters.kube.sweep import Sweep
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Document, Phase, as_object
 from fedjob_operator._api.v1alpha1 import GROUP, PLURAL, VERSION, FederatedJob
@@ -342,7 +344,7 @@ class _NoDiffBase(kopf.DiffBaseStorage):
 
 
 REFRESH_SECONDS: Final = 60.0
-"""Interval at which a job is read and its pods are listed, in case a watch lost a deletion."""
+"""Interval at which a job is read and its pods are listed, in case a watch lost a deletion; unless the job rests."""
 RETRY_SECONDS: Final = 2.0
 """Pause after a failed list, and shortest interval between two lists."""
 
@@ -407,7 +409,7 @@ class JobDriver:
             platform=shared.platform,
             others_lack_room=lambda: bool(shared.without_room),
             read_log=reader,
-            save_log=LogSaver(api, reader, clock).save if reader else None,
+            save_log=LogSaver(api, reader, clock, shared.platform.jobs).save if reader else None,
         )
         self._stale = asyncio.Event()
 
@@ -443,8 +445,15 @@ class JobDriver:
             self._stale.clear()
             self.reconciler.changed()  # the event of the job's deletion may have been lost, too
             await asyncio.sleep(RETRY_SECONDS)
+            await self._until_refresh_is_due()
+
+    async def _until_refresh_is_due(self) -> None:
+        while True:
             seconds = REFRESH_SECONDS * random.uniform(0.8, 1.0)  # noqa: S311 - jitter
             await wait_while(lambda: not self._stale.is_set(), self._stale, seconds)
+            if self._stale.is_set() or not self.store.is_resting:
+                return
+            self._pods.forget()
 
     def _changed(self, job: FederatedJob, before: FederatedJobStatus) -> None:
         if job.status.current_round:
@@ -476,6 +485,7 @@ class Supervisor:
     """Runs one task per job while this operator leads."""
 
     drive: Callable[[JobKey], JobDriver]
+    sweep: Sweep | None = None
 
     def __post_init__(self) -> None:
         self._jobs: dict[str, _Job] = {}
@@ -497,6 +507,9 @@ class Supervisor:
 
     def _drivers(self) -> list[JobDriver]:
         return [driver for job in tuple(self._jobs.values()) if (driver := job.driver)]
+
+    def _resting(self) -> list[JobDriver]:
+        return [driver for driver in self._drivers() if driver.store.is_resting]
 
     def on_event(self, document: Document, is_deleted: bool) -> None:  # noqa: FBT001 - a callback
         """Process an event of a job."""
@@ -542,15 +555,18 @@ class Supervisor:
         return job.driver.cache.pods()
 
     def listed_again(self) -> None:
-        """List the pods of all jobs: the watch was restarted and may have lost deletions."""
+        """List the pods of all jobs that do not rest: the watch was restarted and may have lost deletions."""
         for driver in self._drivers():
-            driver.refresh_soon()
+            if not driver.store.is_resting:
+                driver.refresh_soon()
 
     async def lead(self, leads: bool) -> list[str]:  # noqa: FBT001 - a callback
         """Start or stop driving all jobs.
 
         Return the names of tasks that are still running `END_SECONDS` after their cancellation.
         """
+        if leads and not self.is_leading and self.sweep:
+            self._run_while_leading(self.sweep.run(self._resting), "sweep")
         self.is_leading = leads
         if leads:
             for job in self._jobs.values():
@@ -560,9 +576,13 @@ class Supervisor:
 
     def _start(self, job: _Job) -> None:
         if self.is_leading and (job.task is None or job.task.done()):
-            job.task = asyncio.get_running_loop().create_task(self._keep(job), name=f"job {job.key}")
-            self._tasks.add(job.task)
-            job.task.add_done_callback(self._tasks.discard)
+            job.task = self._run_while_leading(self._keep(job), f"job {job.key}")
+
+    def _run_while_leading(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
+        task = asyncio.get_running_loop().create_task(work, name=name)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
 
     async def _keep(self, job: _Job) -> None:
         """Drive a job until it is deleted; start again after unexpected errors, with a growing back-off."""

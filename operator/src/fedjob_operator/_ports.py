@@ -32,6 +32,10 @@ class UnreadableJobError(FedJobError):
     """
 
 
+class UnreadableRestingJobError(UnreadableJobError):
+    """The invalid resource is finished or suspended, so it has no deadline for which it must be read again."""
+
+
 class CallError(FedJobError):
     """An action failed."""
 

@@ -53,6 +53,7 @@ from fedjob_operator._ports import (
     StatusConflictError,
     StoreUnavailableError,
     UnreadableJobError,
+    UnreadableRestingJobError,
 )
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._codes.reasons import Reason
@@ -394,7 +395,8 @@ class Reconciler:
         """Wait until an invalid resource is changed."""
         log.warning("the job is invalid: %s; waiting until it is changed", error)
         self._reported_version = None
-        await wait_while(lambda: self._reported_version is None, self._woken, RESYNC_SECONDS)
+        seconds = None if isinstance(error, UnreadableRestingJobError) else RESYNC_SECONDS
+        await wait_while(lambda: self._reported_version is None, self._woken, seconds)
 
     async def _wait(self, decision: Step, now: datetime, held_back: float) -> None:
         """Wait for an event, but not beyond the time that the decision names."""

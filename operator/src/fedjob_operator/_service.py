@@ -36,6 +36,7 @@ from fedjob_operator._adapters.kube.hub_keeper import HubKeeper
 from fedjob_operator._adapters.kube.hubs import Hubs
 from fedjob_operator._adapters.kube.lease import LeaseKeeper
 from fedjob_operator._adapters.kube.pods import KubePods, through_api_server
+from fedjob_operator._adapters.kube.sweep import Sweep
 from fedjob_operator._adapters.metrics import OperatorMetrics
 from fedjob_operator._api.problems import problems_of
 from fedjob_operator._api.settings import JobSettings
@@ -138,7 +139,7 @@ async def serve(settings: OperatorSettings) -> None:
     own_api = KubeClient(login, at_once=2)  # for Events and the operator's key
     lease_api = KubeClient(login, at_once=2)
     # The two lambdas use `shared`, `hubs` and `key`, which are set below, before the watches start.
-    supervisor = Supervisor(drive=lambda job: JobDriver(job, shared))
+    supervisor = Supervisor(drive=lambda job: JobDriver(job, shared), sweep=Sweep(api, settings.namespaces))
     federations = Federations(
         keep=lambda federation: HubKeeper(
             key=federation, hubs=hubs, settings=settings.jobs, key_id=key_id(key), clock=utc_now

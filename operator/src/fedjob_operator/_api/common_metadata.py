@@ -21,6 +21,8 @@ _RESERVED: Final = {
     ),
 }
 """Patterns of the keys that are refused, with the reason."""
+_DEMAND: Final = re.compile(r"denied (the )?request.*(label|annotation)", re.IGNORECASE | re.DOTALL)
+"""A refusal by an admission policy or a webhook that is about metadata."""
 
 LabelValue = Annotated[str, Strict(), Field(max_length=_MAX_NAME, pattern=f"^({_NAME})?$")]
 
@@ -52,6 +54,13 @@ def refused_keys(common: CommonMetadata | None) -> Iterator[str]:
         for key in keys:
             if problem := key_problem(key):
                 yield f'the {kind} "{key[:_MAX_PREFIX]}" {problem}'
+
+
+def with_metadata_advice(refusal: str) -> str:
+    """Return a message of the API server, with the remedy if a policy seems to demand a label or an annotation."""
+    if _DEMAND.search(refusal):
+        return f"{refusal}; spec.commonMetadata sets labels and annotations on every object"
+    return refusal
 
 
 def _is_qualified_name(key: str) -> bool:

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import Field, Strict
 
+from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.spec import SecretRef
 from fedjob_operator._api.status import Condition
 from fedjob_operator._api.types import Bool, ConditionStatus, Counter, Label, ObjectName, Quantity, Text, Time
@@ -97,6 +98,9 @@ class FederationSpec(Message):
     template: FreeForm | None = None
     """PodTemplateSpec, merged strategically over the generated one; the container is called `aggregator`. Default:
     none."""
+    common_metadata: CommonMetadata | None = None
+    """Labels and annotations of every object of the hub, in addition to `jobs.commonMetadata` of the Helm chart. A
+    change replaces the hub's pod. Default: none."""
 
 
 class HubStatus(Answer):

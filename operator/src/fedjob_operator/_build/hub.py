@@ -14,6 +14,7 @@ from fedjob_operator._api.settings import JobSettings, NetworkSettings
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._api.v1alpha1 import GROUP, ROLE_LABEL
 from fedjob_operator._build.access import secret_variable
+from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
     AGGREGATOR_CONTAINER,
@@ -69,7 +70,8 @@ def updated(existing: Document, wanted: Document) -> Document:
     from_earlier_spec = annotations.get(OWN_ANNOTATIONS, "").split()
     from_others = {name: value for name, value in annotations.items() if name not in from_earlier_spec}
     wanted_metadata = wanted["metadata"]
-    metadata = {**existing["metadata"], "annotations": from_others | wanted_metadata["annotations"]}
+    labels = as_object(existing["metadata"].get("labels")) | wanted_metadata["labels"]
+    metadata = {**existing["metadata"], "labels": labels, "annotations": from_others | wanted_metadata["annotations"]}
     spec = {**existing["spec"], **wanted["spec"]} if wanted["kind"] == "Service" else wanted["spec"]
     return {**existing, "metadata": metadata, "spec": spec}
 
@@ -104,7 +106,7 @@ class HubObjects:
         if storage.storage_class_name:
             spec["storageClassName"] = storage.storage_class_name
         metadata = {"name": self.names.claim, "labels": self._labels()}
-        return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+        return self._document("v1", "PersistentVolumeClaim", metadata, spec=spec)
 
     def secret(self) -> Document:
         """Return the Secret of the coordinator's port."""
@@ -116,7 +118,7 @@ class HubObjects:
         }
         data = {_SECRET_KEYS[variable]: value for variable, value in values.items()}
         metadata = self._metadata(self.names.secret)
-        return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "immutable": True, "stringData": data}
+        return self._document("v1", "Secret", metadata, immutable=True, stringData=data)
 
     def service(self) -> Document:
         """Return the Service, which lacks the coordinator's port."""
@@ -217,12 +219,16 @@ class HubObjects:
         }
         return {"name": name, "labels": self._labels(), "ownerReferences": [owner]}
 
+    def _document(self, api_version: str, kind: str, metadata: Document, **fields: object) -> Document:
+        common = ObjectMetadata.of(self.settings.common_metadata, self.federation.spec.common_metadata)
+        return common.added_to({"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields})
+
     def _with_revision(self, api_version: str, kind: str, spec: Document, extra_metadata: Document) -> Document:
         """Return an object with its revision, and with the labels and annotations in ``extra_metadata``."""
         metadata = self._metadata(self.names.pod)
         metadata["labels"] = {**as_object(extra_metadata.get("labels")), **metadata["labels"]}
         metadata["annotations"] = dict(annotations_of(extra_metadata))
-        document = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
+        document = self._document(api_version, kind, metadata, spec=spec)
         digest = hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()
-        metadata["annotations"][REVISION_ANNOTATION] = digest[:16]
+        document["metadata"]["annotations"][REVISION_ANNOTATION] = digest[:16]
         return document

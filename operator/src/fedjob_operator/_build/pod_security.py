@@ -86,7 +86,18 @@ def check_allowed(pod: dict[str, Any], namespace: str, settings: JobSettings) ->
         is_about_volume = violation.startswith("spec.volumes")
         chart_value = "jobs.extraVolumeTypes or jobs.podSecurity" if is_about_volume else "jobs.podSecurity"
         remedy = f"an administrator can allow it with the chart's value {chart_value}"
+        if advice := container_name_advice(pod, violation):
+            remedy = f"{advice}; for a sidecar, correct the field, or {remedy}"
         raise ValueError(f'{violation} (Pod Security Standard "{level}"); {remedy}')
+
+
+def container_name_advice(pod: Mapping[str, Any], message: str) -> str | None:
+    """Return advice if a message is about a container that a template adds, perhaps only by a wrong name."""
+    program, *added = (container.get("name") for container in entries(pod["spec"].get("containers")))
+    for name in added:
+        if f"spec.containers[{name}]" in message:
+            return f"fedjob's container is called {program}, so rename {name} if you mean that one"
+    return None
 
 
 def violations(pod: Mapping[str, Any], level: str = "restricted", volume_types: Collection[str] = ()) -> Iterator[str]:

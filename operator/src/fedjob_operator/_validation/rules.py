@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from fedjob_operator._api.common_metadata import refused_keys
 from fedjob_operator._api.problems import Problem, not_built_in
 from fedjob_operator._api.resolve import (
     data_sections,
@@ -43,6 +44,7 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
         *_code_problems(spec),
         *_token_problems(spec),
         *_host_problems(spec),
+        *(Problem("spec.commonMetadata", message) for message in refused_keys(spec.common_metadata)),
         *unapprovable(spec, on_cluster=True),
     ]
     if not any(group.image for group in spec.client_groups):
@@ -167,6 +169,8 @@ def _cluster_fields(spec: FederatedJobSpec) -> Iterator[str]:
         yield "evaluation.gpus"
     if spec.evaluation.template:
         yield "evaluation.template"
+    if spec.common_metadata:
+        yield "commonMetadata"
     if spec.managed_by:
         yield "managedBy"
     if spec.serve.replicas:

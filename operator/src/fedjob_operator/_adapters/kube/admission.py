@@ -9,7 +9,7 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.pod_security import violations
+from fedjob_operator._build.pod_security import container_name_advice, violations
 from fedjob_operator._build.pods import build_pod
 from fedjob_operator._build.template_faults import contradictions, gaps
 from fedjob_operator._core.lifecycle.acceptance import as_accepted
@@ -35,7 +35,9 @@ def cluster_demands(job: FederatedJob) -> Iterator[Problem]:
         if demands := "; ".join(violations(pod)):
             level = "privileged" if any(violations(pod, "baseline")) else "baseline or privileged"
             types = ", or jobs.extraVolumeTypes has the type" if "spec.volumes" in demands else ""
-            yield Problem(field, f"{demands} (unless the chart's jobs.podSecurity is {level}{types})")
+            message = f"{demands} (unless the chart's jobs.podSecurity is {level}{types})"
+            advice = container_name_advice(pod, demands)
+            yield Problem(field, f"{message}; {advice}" if advice else message)
         if demands := "; ".join(gaps(pod["spec"])):
             yield Problem(field, f"{demands} (unless the chart's jobs.template adds what is missing)")
 

@@ -8,7 +8,7 @@ import asyncio
 import json
 import os
 import random
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final, cast
@@ -30,7 +30,7 @@ from fedjob_operator._adapters.kube.errors import LoginError as LoginError  # no
 from fedjob_operator._adapters.kube.login.authenticator import Authenticator
 from fedjob_operator._adapters.kube.login.kubeconfig import HOST_VARIABLE, find_profile, service_account
 from fedjob_operator._adapters.kube.login.sessions import authenticated_session, valid_ticket
-from fedjob_operator._adapters.kube.nesting import cut
+from fedjob_operator._adapters.kube.nesting import MAX_DEPTH, cut
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._core.state.observed import MAX_MESSAGE
 
@@ -153,6 +153,19 @@ FLOW_LIMIT: Final = 8
 METHODS: Final = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
 """HTTP methods by verb, as in RBAC."""
 
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Form:
+    """The form in which an answer is requested and parsed."""
+
+    media_type: str
+    levels: int
+
+
+_WHOLE: Final = _Form(media_type="application/json", levels=MAX_DEPTH)
+_METADATA: Final = _Form(media_type="application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1", levels=6)
+"""Six levels include the owner references of a list's items, but not the large content of their managed fields."""
+
 Query = Mapping[str, str] | None
 Body = Document | list[Document] | None
 Response = tuple[int, Mapping[str, str], Document]
@@ -205,6 +218,20 @@ class KubeClient:
             continue_token = text(meta(answer).get("continue"))
             if not continue_token or limit is not None:
                 return objects
+
+    async def list_metadata(
+        self, kind: Kind, namespace: str | None, *, labels: str = "", page: int
+    ) -> AsyncIterator[Document]:
+        """Yield objects as `list` returns them, but only with their metadata, and with one page in memory at a time."""
+        flow = self._flows.setdefault(("list", kind, namespace), asyncio.Semaphore(FLOW_LIMIT))
+        query = {"limit": str(page), "labelSelector": labels}
+        while True:
+            answer = await self._retried(flow, "list", kind.path(namespace), query, body=None, form=_METADATA)
+            for item in entries(answer.get("items")):
+                yield item
+            query["continue"] = text(meta(answer).get("continue"))
+            if not query["continue"]:
+                return
 
     async def create(self, kind: Kind, namespace: str, document: Document, *, dry_run: bool = False) -> Document:
         """Create an object and return it; a dry run only validates it, and refuses unknown fields."""
@@ -267,7 +294,9 @@ class KubeClient:
         flow = self._flows.setdefault((verb, kind, namespace), asyncio.Semaphore(FLOW_LIMIT))
         return await self._retried(flow, verb, kind.path(namespace, name), query, body)
 
-    async def _retried(self, flow: asyncio.Semaphore, verb: str, path: str, query: Query, body: Body) -> Document:
+    async def _retried(
+        self, flow: asyncio.Semaphore, verb: str, path: str, query: Query, body: Body, *, form: _Form = _WHOLE
+    ) -> Document:
         """Send a request until there is a usable answer."""
         wanted = {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
@@ -286,7 +315,7 @@ class KubeClient:
             async with flow, self._in_flight:
                 began = loop.time()
                 left = DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
-                status, headers, answer = await self._try(verb, url, body, min(left, TRY_SECONDS))
+                status, headers, answer = await self._try(verb, url, body, form, min(left, TRY_SECONDS))
             if 200 <= status < 300:
                 return answer
             # A timeout has no message, so report the previous failure.
@@ -300,23 +329,23 @@ class KubeClient:
             attempt.retry_state.set_result(status)  # tenacity would keep an exception, and so the body, alive
         raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
 
-    async def _try(self, verb: str, url: str, body: Body, seconds: float) -> Response:
+    async def _try(self, verb: str, url: str, body: Body, form: _Form, seconds: float) -> Response:
         try:
             async with asyncio.timeout(seconds):
-                response = await self._send(verb, url, body)
+                response = await self._send(verb, url, body, form)
                 status, _, _ = response
                 if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
                     if not self._has_own_session:
                         await self._login.renew()
-                    return await self._send(verb, url, body)
+                    return await self._send(verb, url, body, form)
                 return response
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             metrics.REQUESTS.labels(verb, "none").inc()
             return 0, {}, {"message": f"{type(error).__name__}: {error}" if str(error) else ""}
 
-    async def _send(self, verb: str, url: str, body: Body) -> Response:
+    async def _send(self, verb: str, url: str, body: Body, form: _Form) -> Response:
         content = "application/json-patch+json" if verb == "patch" else "application/json"
-        headers = {"Accept": "application/json", "Content-Type": content, "User-Agent": "fedjob-operator"}
+        headers = {"Accept": form.media_type, "Content-Type": content, "User-Agent": "fedjob-operator"}
         if not self._has_own_session:
             headers |= await self._login.authorization()
         elif self._client.rest_client.pool_manager is None:  # a session needs the running loop
@@ -331,13 +360,13 @@ class KubeClient:
         finally:
             response.response.close()  # after a complete body the connection is in the pool already
         metrics.REQUESTS.labels(verb, str(response.status)).inc()
-        return response.status, response.headers, _document(raw)
+        return response.status, response.headers, _document(raw, form.levels)
 
 
-def _document(raw: bytes | None) -> Document:
+def _document(raw: bytes | None, levels: int) -> Document:
     """Parse a body; anything but a JSON object, such as a proxy's error page, counts as an empty one."""
     try:
-        return as_object(json.loads(cut(raw or b"{}")))  # `cut` removes what is nested too deeply
+        return as_object(json.loads(cut(raw or b"{}", levels)))  # `cut` removes what is nested too deeply
     except ValueError:
         return {}
 

@@ -20,6 +20,7 @@ from fedjob_operator._adapters.kube.volumes import is_leftover
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.disruption import covers, disruption_budgets
 from fedjob_operator._build.names import MANAGER, SERVER_ROLE
 from fedjob_operator._build.pods import build_pod, server_deployment
@@ -104,9 +105,10 @@ class DisruptionBudgets:
                 del needed[name_of(budget)]  # it need not be created
             elif is_ours:
                 await self.api.delete(DISRUPTION_BUDGETS, self.key.namespace, name_of(budget), uid=uid_of(budget))
+        common = ObjectMetadata.of_job(job, self.settings)
         for budget in needed.values():
             try:
-                await self.api.create(DISRUPTION_BUDGETS, self.key.namespace, budget)
+                await self.api.create(DISRUPTION_BUDGETS, self.key.namespace, common.added_to(budget))
             except ApiRefusedError as error:
                 if error.reason != "AlreadyExists":  # the first answer may have been lost
                     raise
@@ -117,6 +119,7 @@ class DisruptionBudgets:
                 pod = server_deployment(job, job.status.serving, self.settings)["spec"]["template"]
             else:
                 pod = build_pod(job, CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0), self.settings)
+            pod = ObjectMetadata.of_job(job, self.settings).added_to(pod)
             return as_object(meta(pod).get("labels"))
         return {}
 
@@ -124,9 +127,12 @@ class DisruptionBudgets:
         if self._has_warned:
             return
         self._has_warned = True
+        remedy = "let the operator list, create and delete poddisruptionbudgets.policy, as the chart does"
+        if "denied" in str(error):  # the word of admission policies and webhooks
+            remedy = "if a policy demands a label or an annotation, add it to spec.commonMetadata"
         message = (
             "the job continues, but the operator cannot manage its PodDisruptionBudget, which limits evictions; "
-            f"let the operator list, create and delete poddisruptionbudgets.policy, as the chart does: {error}"
+            f"{remedy}: {error}"
         )
         log.warning("job %s: %s", self.key, message)
         change = Change(reason=NO_BUDGET, message=message, is_warning=True)

@@ -36,6 +36,7 @@ from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_view import hub_held_up, hub_view
 from fedjob_operator._adapters.kube.pods import _is_quota
 from fedjob_operator._adapters.kube.store import MAX_PROBLEMS, _check_size
+from fedjob_operator._api.common_metadata import refused_keys, with_metadata_advice
 from fedjob_operator._api.federation_resource import FEDERATION_LABEL, Federation, FederationStatus, HubReason
 from fedjob_operator._api.problems import problems_of
 from fedjob_operator._api.settings import JobSettings
@@ -117,6 +118,7 @@ class HubKeeper:
             if next_step(federation, seen, self.clock()) is HubStep.SET_MEMBERS:
                 seen = await self._call(seen, access, Members(names=federation.spec.members or ()))
         try:
+            _check_metadata(federation)
             wanted = _pod_of(objects)
             seen = replace(seen, is_outdated=pod is not None and revision_of(pod) != revision_of(wanted))
             self._check_ours(PODS, pod)
@@ -129,7 +131,7 @@ class HubKeeper:
             if error.is_conflict:
                 raise
             reason = Reason.QUOTA_EXCEEDED if _is_quota(error) else HubReason.OBJECT_REFUSED
-            return replace(seen, refusal=Obstacle(reason, str(error)))
+            return replace(seen, refusal=Obstacle(reason, with_metadata_advice(str(error))))
         return seen
 
     async def _explained(self, pod: Document) -> PodView:
@@ -161,7 +163,7 @@ class HubKeeper:
             await self._api.create(PODS, self._namespace, wanted, dry_run=True)
         except ApiRefusedError as error:
             if not (error.is_conflict or _is_quota(error)):  # the present pod still has the name, and uses quota
-                raise _RefusedError(Reason.INVALID_POD_TEMPLATE, str(error)) from error
+                raise _RefusedError(Reason.INVALID_POD_TEMPLATE, with_metadata_advice(str(error))) from error
         log.info("%s the hub of federation %s", "replacing" if pod else "starting", self.key)
         if pod:  # never by force: it may still write to the volume
             await self._api.delete(PODS, self._namespace, name_of(pod), uid=uid_of(pod), grace_seconds=GRACE_SECONDS)
@@ -245,6 +247,11 @@ class HubKeeper:
             await self._api.replace_status(
                 FEDERATIONS, self._namespace, self.key.name, new, version=version_of(document)
             )
+
+
+def _check_metadata(federation: Federation) -> None:
+    if problem := next(refused_keys(federation.spec.common_metadata), None):
+        raise _RefusedError(Reason.INVALID_SPEC, f"spec.commonMetadata: {problem}")
 
 
 def _pod_of(objects: HubObjects) -> Document:

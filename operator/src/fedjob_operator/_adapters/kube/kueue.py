@@ -16,6 +16,7 @@ from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.pods import build_pod
 from fedjob_operator._build.queues import GROUP_NAME_LABEL
 from fedjob_operator._core.scheduling.pods import is_admitted_together
@@ -43,7 +44,8 @@ async def shape_problem(api: KubeClient, job: FederatedJob, settings: JobSetting
     if len(samples) <= LOWEST_LIMIT:
         return None
     try:
-        pods = [build_pod(job, action, settings) for action in samples]
+        common = ObjectMetadata.of_job(job, settings)
+        pods = [common.added_to(build_pod(job, action, settings)) for action in samples]
         annotated_pods = await asyncio.gather(*(_dry_run(api, job.metadata.namespace, pod) for pod in pods))
         count = _most_shapes(annotated_pods)
         limit = await _limit(api) if count > LOWEST_LIMIT else None

@@ -23,7 +23,9 @@ from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.pod_logs import LogRefusedError, logged_container
 from fedjob_operator._adapters.kube.pod_view import one_line, pod_uid
 from fedjob_operator._api.saved_logs import PROGRAMS_PER_SECRET, SECRET_TYPE, SavedLog, newest, packed, unpacked
+from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import owned, unique_name
 from fedjob_operator._core.state.clients import pod_name
 from fedjob_operator._core.state.conditions import is_finished
@@ -62,6 +64,7 @@ class LogSaver:
     api: KubeClient
     read: Callable[[PodView], Awaitable[PodLog]]
     clock: Callable[[], datetime]
+    settings: JobSettings = field(default_factory=JobSettings)
 
     def __post_init__(self) -> None:
         self._secrets: list[_Secret] = []
@@ -141,6 +144,7 @@ class LogSaver:
             changes = secret.changes
             name = unique_name(job, secret.suffix)
             document = owned(job, "v1", "Secret", name, type=SECRET_TYPE, data=dict(secret.data))
+            document = ObjectMetadata.of_job(job, self.settings).added_to(document)
             should_exist = secret.stored > 0
             write = self.api.replace if should_exist else self.api.create
             write_otherwise = self.api.create if should_exist else self.api.replace

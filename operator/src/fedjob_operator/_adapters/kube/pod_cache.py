@@ -22,6 +22,7 @@ from fedjob_operator._adapters.kube.documents import (
     JobKey,
     job_of,
     uid_of,
+    version_of,
 )
 from fedjob_operator._adapters.kube.pod_view import WITHOUT_CAUSE, HeldUp, held_up, view
 from fedjob_operator._api.types import Document
@@ -37,6 +38,7 @@ MAX_GONE: Final = 4096
 class _Entry:
     seen: PodView
     """View of its document."""
+    version: str
     updated_at: int
     """Time of the last update, on the cache's own clock, which ticks with every document."""
     held_up: HeldUp | None
@@ -83,6 +85,10 @@ class PodCache:
         """Return the pods; may be called from another thread."""
         return tuple(entry.view for entry in tuple(self._entries.values()))
 
+    def versions(self) -> dict[str, str]:
+        """Return the resource version of each pod, by its unique id."""
+        return {uid: entry.version for uid, entry in self._entries.items()}
+
     def held_up(self) -> list[HeldUp]:
         """Return the pods that wait for volumes, and whose status does not say why."""
         return [entry.held_up for entry in self._entries.values() if entry.held_up]
@@ -123,6 +129,7 @@ class PodCache:
         hold_up = held_up(document)
         entry = _Entry(
             seen=seen,
+            version=version_of(document),
             updated_at=self._ticks,
             held_up=hold_up,
             hold_up_cause=before.hold_up_cause if before and hold_up else None,

@@ -36,6 +36,7 @@ from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import pod_uid
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
+from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.status import FederatedJobStatus, KeptVolume, Serving
@@ -53,6 +54,7 @@ from fedjob_operator._build.access import (
     token_secret,
 )
 from fedjob_operator._build.claims import aggregator_claim, client_claims
+from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import KEY_LABEL, MANAGED_BY_LABEL, MANAGER, SERVER_ROLE, service_name
 from fedjob_operator._build.pod_parts import GRACE_SECONDS
 from fedjob_operator._build.pods import build_pod, server_deployment
@@ -88,7 +90,7 @@ class KubePods:
         self._namespace_settings: JobSettings | None = None
         """The settings under the namespace's LimitRanges, as last read."""
         self._keeps_volumes = False
-        self._volumes = Volumes(self.api, self.key)
+        self._volumes = Volumes(self.api, self.key, self.settings.common_metadata)
 
     def pods(self) -> tuple[PodView, ...]:
         """Return the pods of the job as last seen."""
@@ -99,12 +101,16 @@ class KubePods:
         mark = self.cache.mark()
         documents = await self.api.list(PODS, self.key.namespace, labels=f"{JOB_UID_LABEL}={self.key.uid}")
         self.cache.replace(documents, mark=mark)
-        self._created.clear()  # created again for the next pod, in case they were deleted
-        self._namespace_settings = None
+        self.forget()
         if job is not None and documents:
             service = await self.api.get(SERVICES, self.key.namespace, service_name(job))
             if service is None:
-                await self._create(SERVICES, aggregator_service(job))
+                await self._create(job, SERVICES, aggregator_service(job))
+
+    def forget(self) -> None:
+        """Let the next pod read the LimitRanges and create the objects that it needs again; both may have changed."""
+        self._created.clear()
+        self._namespace_settings = None
 
     async def create(self, job: FederatedJob, action: CreatePod) -> None:
         """Create a pod and the objects that it needs, unless they exist already."""
@@ -115,7 +121,7 @@ class KubePods:
         try:
             await self._create_needed(job, action, pod)
             mark = self.cache.mark()
-            self.cache.answered(await self._create(PODS, pod, job.status.volume), mark=mark)
+            self.cache.answered(await self._create(job, PODS, pod, job.status.volume), mark=mark)
         except ApiError as error:
             self.failed()
             raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
@@ -136,7 +142,7 @@ class KubePods:
             for kind, document in self._needed(job, action, pod):
                 may_be_deleted = is_replica and kind is CLAIMS
                 if may_be_deleted or (kind, name_of(document)) not in self._created:
-                    await self._create(kind, document, job.status.volume)
+                    await self._create(job, kind, document, job.status.volume)
                     if may_be_deleted:
                         self._volumes.recorded = None  # so that `keep_volumes` annotates the new claim
                     self._created.add((kind, name_of(document)))
@@ -159,18 +165,21 @@ class KubePods:
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
-            await self._create(SECRETS, pod_secret(job, self.job_key, SERVER_ROLE, 0))
+            await self._create(job, SECRETS, pod_secret(job, self.job_key, SERVER_ROLE, 0))
             if self.settings.network is not None:
-                await self._create(POLICIES, server_policy(job))
-            await self._create(SERVICES, server_service(job, serving), job.status.volume)
-            existing = await self._create(DEPLOYMENTS, wanted, job.status.volume)
+                await self._create(job, POLICIES, server_policy(job))
+            await self._create(job, SERVICES, server_service(job, serving), job.status.volume)
+            existing = await self._create(job, DEPLOYMENTS, wanted, job.status.volume)
             spec = as_object(existing.get("spec"))
             template = as_object(spec.get("template"))
             if label(template, KEY_LABEL) != (job.status.key_id or ""):
                 template = wanted["spec"]["template"]  # the credentials are derived from another key
-            changed = {**spec, "replicas": serving.replicas, "template": template}
-            if changed != spec:
-                await self.api.replace(DEPLOYMENTS, self.key.namespace, {**existing, "spec": changed})
+            common = ObjectMetadata.of_job(job, self.settings)
+            template = common.renewed_in(template, wanted["spec"]["template"])
+            changed = common.renewed_in(existing, wanted)
+            changed["spec"] = {**spec, "replicas": serving.replicas, "template": template}
+            if changed != existing:
+                await self.api.replace(DEPLOYMENTS, self.key.namespace, changed)
         except ApiError as error:
             raise _call_error(f"cannot create the model servers of job {job.metadata.name}", error) from error
 
@@ -211,13 +220,14 @@ class KubePods:
     async def _dry_run(self, job: FederatedJob, where: str, action: CreatePod, settings: JobSettings) -> str | None:
         try:
             pod = build_pod(job, action, settings)
+            pod = ObjectMetadata.of_job(job, settings).added_to(pod)
             await self.api.create(PODS, self.key.namespace, pod, dry_run=True)
         except ValueError as error:
             return f"{where}: {error}"
         except ApiRefusedError as error:
             # The pod is valid if one of that name exists, the quota is exhausted, or the namespace is being deleted.
             is_valid = error.is_conflict or _is_quota(error) or _is_namespace_deleted(error)
-            return None if is_valid else f"{where}: {error}"
+            return None if is_valid else with_metadata_advice(f"{where}: {error}")
         except ApiError as error:
             raise CallError(f"{where} cannot be checked: {error}") from error
         return None
@@ -251,12 +261,15 @@ class KubePods:
             ]
         return documents
 
-    async def _create(self, kind: Kind, document: Document, kept: KeptVolume | None = None) -> Document:
+    async def _create(
+        self, job: FederatedJob, kind: Kind, document: Document, kept: KeptVolume | None = None
+    ) -> Document:
         """Create an object, or return the existing one if this job may use it.
 
         ``kept`` is the volume of an earlier job that this one continues. Then a claim without a job may be used, and
         other objects that the earlier job has left are deleted.
         """
+        document = ObjectMetadata.of_job(job, self.settings).added_to(document)
         try:
             return await self.api.create(kind, self.key.namespace, document)
         except ApiRefusedError as error:
@@ -321,7 +334,7 @@ def _call_error(what: str, error: ApiError) -> CallError:
             code = Reason.QUOTA_EXCEEDED
         elif error.status in (400, 403, 422) and not _is_namespace_deleted(error):
             code = Reason.POD_REFUSED
-    return CallError(f"{what}: {error}", code=code)
+    return CallError(with_metadata_advice(f"{what}: {error}"), code=code)
 
 
 def through_api_server(server: str, cache: PodCache, url: str) -> str:

@@ -33,7 +33,13 @@ from fedjob_operator._core.state.actions import FindOrigin
 from fedjob_operator._core.state.conditions import finish
 from fedjob_operator._core.state.inventory import newest_aggregator
 from fedjob_operator._core.state.observed import MAX_MESSAGE, OriginSeen, PodPhase, PodView, after
-from fedjob_operator._ports import CallError, StatusConflictError, StoreUnavailableError, UnreadableJobError
+from fedjob_operator._ports import (
+    CallError,
+    StatusConflictError,
+    StoreUnavailableError,
+    UnreadableJobError,
+    UnreadableRestingJobError,
+)
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import aggregator_key, credential, model_holder
@@ -65,6 +71,14 @@ class KubeJobStore:
     def __post_init__(self) -> None:
         self.job: FederatedJob | None = None
         """The resource as last read or written."""
+        self.version = ""
+        """Its resource version, which is known even if the resource is invalid."""
+        self.is_resting = False
+        """True if that version is finished or suspended, and has no model servers."""
+
+    def _note(self, document: Document) -> None:
+        self.version = version_of(document)
+        self.is_resting = _is_resting(document)
 
     async def read(self) -> FederatedJob | None:
         """Return the resource; ``None`` when it was deleted or is being deleted."""
@@ -74,6 +88,7 @@ class KubeJobStore:
             raise StoreUnavailableError(f"job {self.key} cannot be read: {error}") from error
         if document is None or uid_of(document) != self.key.uid or meta(document).get("deletionTimestamp"):
             return None
+        self._note(document)
         if self.job is not None and self.job.metadata.resource_version == version_of(document):
             return self.job
         try:
@@ -88,7 +103,7 @@ class KubeJobStore:
         spec = {name: as_object(document.get("spec")).get(name) for name in ("suspend", *_DEADLINES)}
         document = {"metadata": metadata, "spec": spec, "status": document.get("status")}
         await self._report(document, problem)
-        raise UnreadableJobError(problem)
+        raise UnreadableRestingJobError(problem) if self.is_resting else UnreadableJobError(problem)
 
     async def _parse(self, document: Document) -> FederatedJob:
         """Parse the resource, with the spec that it really runs with.
@@ -180,7 +195,17 @@ class KubeJobStore:
             metrics.WRITES.labels("failed").inc()
             raise StoreUnavailableError(f"the status of job {self.key} cannot be written: {error}") from error
         metrics.WRITES.labels("written").inc()
+        self._note(written)
         return written
+
+
+def _is_resting(document: Document) -> bool:
+    status = as_object(document.get("status"))
+    phase = status.get("phase")
+    if phase in (Phase.COMPLETE, Phase.FAILED):
+        return not status.get("serving")
+    is_to_be_suspended = bool(as_object(document.get("spec")).get("suspend"))
+    return is_to_be_suspended and phase in (Phase.SUSPENDED, Phase.PENDING)
 
 
 def parse(document: Document) -> FederatedJob:

@@ -24,6 +24,7 @@ from fedjob_operator._adapters.kube.documents import (
     uid_of,
 )
 from fedjob_operator._adapters.kube.errors import ApiRefusedError
+from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import KeptVolume, Recovery
 from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
@@ -39,6 +40,7 @@ from fedjob_operator._api.volumes import (
     record_of,
     recorded_spec,
 )
+from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, owned, service_name
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.volumes import mismatch
@@ -66,9 +68,10 @@ def is_leftover(document: Document, job_name: str) -> bool:
 class Volumes:
     """The claims of one job. Its methods raise `ApiError`."""
 
-    def __init__(self, api: KubeClient, key: JobKey) -> None:
+    def __init__(self, api: KubeClient, key: JobKey, chart_metadata: CommonMetadata | None = None) -> None:
         self._api = api
         self._key = key
+        self._chart_metadata = chart_metadata
         self.recorded: object = None
         """The job's generation and its recovery from a divergence when `keep` last wrote the record."""
 
@@ -230,7 +233,10 @@ class Volumes:
         """Write holder and record. ``may_own`` allows an owner reference, and is true once the job trains."""
         key = self._key
         storage = job.spec.aggregator.storage
-        metadata = dict(meta(claim))
+        common = ObjectMetadata.of(self._chart_metadata, job.spec.common_metadata)
+        # A job that only reads the claim changes none of its values.
+        labelled = common.added_to(claim) if storage.read_only else common.renewed_in(claim, built={})
+        metadata = labelled["metadata"]
         annotations = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
         if not storage.read_only:
             annotations[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
