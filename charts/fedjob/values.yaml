@@ -60,12 +60,27 @@ jobs:
   clientTorch:
     # Default: client-torch beside the client's repository; if that is not called client, the client's image itself.
     image: {repository: "", tag: "", digest: ""}
+  # Image of those of these pods that get no GPU. It has PyTorch without CUDA.
+  clientTorchCpu:
+    # false gives them the image of clientTorch. null: true if the image below is set, or for a new release with the stock
+    # images; an upgrade keeps the release's choice.
+    enabled: null
+    # Default: client-torch-cpu beside the client's repository, with the client's tag.
+    image: {repository: "", tag: "", digest: ""}
   aggregator:
     image: {repository: aggregator, tag: "", digest: ""}
     resources:
       requests: {cpu: 50m, memory: 192Mi}
+  # The pod that delivers the results of a job with spec.results.
+  results:
+    # Default: server beside the aggregator's repository, with the aggregator's tag.
+    image: {repository: "", tag: "", digest: ""}
+  # Labels and annotations of every object of jobs and hubs. Their own spec.commonMetadata takes precedence.
+  commonMetadata:
+    labels: {}
+    annotations: {}
   # PodTemplateSpec that is merged over all pods: labels, tolerations, nodeSelector, imagePullSecrets, volumes. A container
-  # called client or aggregator only applies to pods of this kind. README.md has an example with a proxy and a private CA.
+  # called client, aggregator or results only applies to pods of this kind. README.md has an example with a proxy and a CA.
   template: {}
   # Pod Security Standard that all pods have to meet: restricted, baseline, or privileged, which allows everything.
   podSecurity: restricted

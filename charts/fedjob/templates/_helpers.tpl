@@ -45,6 +45,38 @@ app.kubernetes.io/part-of: fedjob
 {{- if .image.digest }}@{{ .image.digest }}{{ else }}:{{ default .root.Chart.AppVersion .image.tag }}{{ end }}
 {{- end -}}
 
+{{/* Reference of an image that defaults to the folder and tag of another: (dict "image" … "name" … "beside" … "root" $). */}}
+{{- define "fedjob.derivedImage" -}}
+{{- $repository := printf "%s/%s" (dir .beside.repository) .name | trimPrefix "./" -}}
+{{- $image := merge (deepCopy .image) (dict "repository" $repository "tag" .beside.tag) -}}
+{{- include "fedjob.image" (dict "image" $image "root" .root) -}}
+{{- end -}}
+
+{{/*
+"true" if pods without GPUs get the PyTorch image for CPUs. An upgrade does not switch to it unasked: the registry may lack
+it, and another build of PyTorch may give other digests. Nor does it replace a custom image, which has other libraries.
+*/}}
+{{- define "fedjob.hasTorchCpu" -}}
+{{- $jobs := .Values.jobs -}}
+{{- $enabled := dig "clientTorchCpu" "enabled" nil $jobs -}}
+{{- $isNamed := dig "clientTorchCpu" "image" dict $jobs | values | compact -}}
+{{- $hasCustomTorch := dig "clientTorch" "image" dict $jobs | values | compact -}}
+{{- $hasCustomClient := ne (base $jobs.client.image.repository) "client" -}}
+{{- $predatesImage := regexMatch "^v?0\\.[0-3]\\." (default "" $jobs.client.image.tag) -}}
+{{- if kindIs "bool" $enabled -}}
+{{- $enabled -}}
+{{- else if $isNamed -}}
+true
+{{- else if or $hasCustomTorch $hasCustomClient $predatesImage -}}
+false
+{{- else if .Release.IsUpgrade -}}
+{{- $installed := lookup "apps/v1" "Deployment" .Release.Namespace (include "fedjob.operator" .) -}}
+{{- dig "spec" dict $installed | toJson | contains "clientTorchCpu" -}}
+{{- else -}}
+true
+{{- end -}}
+{{- end -}}
+
 {{/* Settings of all jobs, as JSON for the operator. */}}
 {{- define "fedjob.jobs" -}}
 {{- $jobs := merge (dict "logFormat" .Values.logFormat) (deepCopy .Values.jobs) -}}
@@ -58,6 +90,19 @@ app.kubernetes.io/part-of: fedjob
 {{- end -}}
 {{- if $torch.repository -}}
 {{- $_ := set $jobs "clientTorch" (dict "image" (include "fedjob.image" (dict "image" $torch "root" $))) -}}
+{{- end -}}
+{{- $cpu := dict "image" (dig "clientTorchCpu" "image" dict $jobs) "name" "client-torch-cpu" "beside" $jobs.client.image "root" $ -}}
+{{- $_ := unset $jobs "clientTorchCpu" -}}
+{{- if eq (include "fedjob.hasTorchCpu" .) "true" -}}
+{{- if not $torch.repository -}}
+{{- fail "jobs.clientTorchCpu needs an image for pods with GPUs beside it; set jobs.clientTorch.image.repository" -}}
+{{- end -}}
+{{- $_ := set $jobs "clientTorchCpu" (dict "image" (include "fedjob.derivedImage" $cpu)) -}}
+{{- end -}}
+{{- $results := dict "image" (dig "results" "image" dict $jobs) "name" "server" "beside" $jobs.aggregator.image "root" $ -}}
+{{- $_ := set $jobs "results" (dict "image" (include "fedjob.derivedImage" $results)) -}}
+{{- if not (dig "commonMetadata" dict $jobs | values | compact) -}}
+{{- $_ := unset $jobs "commonMetadata" -}}
 {{- end -}}
 {{- range $program := list $jobs.client $jobs.aggregator -}}
 {{- $_ := set $program "image" (include "fedjob.image" (dict "image" $program.image "root" $)) -}}

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from fedjob._cluster.client import Cluster
+from fedjob._cluster.common_metadata import with_common_metadata
 from fedjob._cluster.job import START_SECONDS, ClusterJob
 from fedjob._errors import ClusterError, ResultError, UsageError
 from fedjob._observer import observer
@@ -84,7 +85,7 @@ def _reader(cluster: Cluster, claim: Document) -> str:
         name = document["metadata"]["name"]
         observer().notify(f"reading the kept claim {claim['metadata']['name']} through the job {name}")
         try:
-            cluster.create(JOBS, document)
+            cluster.create(JOBS, with_common_metadata(cluster, document, document["spec"]))
         except ClusterError as error:
             if error.reason != "AlreadyExists":
                 raise

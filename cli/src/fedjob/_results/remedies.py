@@ -38,6 +38,19 @@ _REFUSALS: Final = {
     ),
     r"no PriorityClass with name (\S+)": "Create the PriorityClass {0}, or correct `template.spec.priorityClassName`.",
     r'RuntimeClass "(\S+)" not found': "Create the RuntimeClass {0}, or correct `template.spec.runtimeClassName`.",
+    r"; spec\.commonMetadata sets labels": (
+        "Add the label or annotation that the policy demands to `spec.commonMetadata`, and apply the manifest. An "
+        "administrator can set it for all jobs in the chart's `jobs.commonMetadata`."
+    ),
+    r'\b(services|secrets|persistentvolumeclaims|networkpolicies)\S* "\S+" is forbidden: ValidatingAdmissionPolicy': (
+        "A policy refuses the job's {0}. Set labels and annotations in `spec.commonMetadata`, and apply the manifest. "
+        "For other demands, ask the policy's owner."
+    ),
+    r"fedjob's container is called (\w+), so rename (\S+)": (
+        "In `template`, rename the container {1} to {0}, which runs fedjob's program. If it is a sidecar, correct the "
+        "field in the message; each sidecar needs "
+        "`securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}`."
+    ),
     r'admission webhook "(\S+)" denied': "Change `template` as the webhook {0} demands, or ask its owner.",
     r"ValidatingAdmissionPolicy '(\S+)'": "Change `template` as the policy {0} demands, or ask its owner.",
     r'failed calling webhook "(\S+)"': "Ask an administrator to repair the webhook {0}. The operator keeps trying.",

@@ -12,10 +12,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from fedjob._cluster.client import Cluster
+from fedjob._cluster.common_metadata import with_common_metadata
 from fedjob._cluster.doctor import is_allowed
 from fedjob._errors import ClusterError
 from fedjob._observer import warn
 from fedjob_operator._adapters.kube.documents import Kind
+from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.spec import CodeSpec
 from fedjob_operator._api.types import Document, dump
 from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
@@ -79,7 +81,7 @@ def stored(cluster: Cluster, archive: Archive, job: Document) -> Iterator[None]:
         "binaryData": {ARCHIVE_KEY: b64encode(archive.content).decode()},
     }
     try:
-        cluster.create(CONFIG_MAPS, document)
+        _create(cluster, with_common_metadata(cluster, document, job["spec"]))
         yield
     finally:
         try:
@@ -90,6 +92,16 @@ def stored(cluster: Cluster, archive: Archive, job: Document) -> Iterator[None]:
         except ClusterError as error:
             if error.reason != "NotFound":
                 warn(f"warning: ConfigMap {name} may have no owner: {error}; delete it when the job is gone")
+
+
+def _create(cluster: Cluster, config_map: Document) -> None:
+    try:
+        cluster.create(CONFIG_MAPS, config_map)
+    except ClusterError as error:
+        message = with_metadata_advice(error.message)
+        if message == error.message:
+            raise
+        raise ClusterError(message, reason=error.reason) from error
 
 
 def _owner(cluster: Cluster, job_name: str, config_map_name: str) -> Document | None:

@@ -5,7 +5,7 @@ operator's Deployment shows which kind the cluster uses by default.
 """
 
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum, auto
 from importlib.metadata import packages_distributions
 from typing import Any, Final
@@ -108,7 +108,7 @@ def stock_name(image: str | None) -> str | None:
     Such an image is probably a copy of ours, and so lacks the user's trainer.
     """
     name, _ = _name_and_tag(image or "")
-    return name if name in ("client", "client-cuda", "client-torch") else None
+    return name if name in ("client", "client-cuda", "client-torch", "client-torch-cpu") else None
 
 
 def _name_and_tag(image: str) -> tuple[str, str]:
@@ -124,14 +124,22 @@ def default_image(cluster: Cluster, *, has_torch: bool = False, program: str = "
         if error.reason == UNREACHABLE:
             raise
         return Image.UNKNOWN
-    kinds = {_kind(operator, program, has_torch=has_torch) for operator in operators}
+    kinds = {kind for operator in operators for kind in _kinds(operator, program, has_torch=has_torch)}
     return kinds.pop() if len(kinds) == 1 else Image.UNKNOWN
 
 
-def _kind(operator: Document, program: str, *, has_torch: bool) -> Image:
+def _kinds(operator: Document, program: str, *, has_torch: bool) -> Iterator[Image]:
+    """Yield the kind of each image that an operator may choose."""
+    if not has_torch:
+        yield _kind(operator, program, setting=program, usual_name=program)
+        return
+    yield _kind(operator, program, setting="clientTorch", usual_name="client-torch")
+    if "clientTorchCpu" in job_settings(operator):
+        yield _kind(operator, program, setting="clientTorchCpu", usual_name="client-torch-cpu")
+
+
+def _kind(operator: Document, program: str, *, setting: str, usual_name: str) -> Image:
     settings = job_settings(operator)
-    setting = "clientTorch" if has_torch else program
-    usual_name = "client-torch" if has_torch else program
     image = settings.get(setting, {}).get("image", "")
     name, tag = _name_and_tag(image)
     has_other_name = bool(image) and name != usual_name
