@@ -39,6 +39,7 @@ def main() -> None:
     require_linux()
     parser = argparse.ArgumentParser(description="Measure an operator with many jobs at once; leave the machine idle.")
     parser.add_argument("--jobs", type=int, default=JOBS, help="number of jobs (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=2, help="rounds of each job (default: %(default)s)")
     options = parser.parse_args()
     print(", ".join(f"{name} {value}" for name, value in describe().items()), flush=True)
     others = Others()
@@ -47,11 +48,11 @@ def main() -> None:
         _cluster(Path(folder) / "many") as (cluster, operator),
     ):
         operator.process.cpu_affinity([max(os.sched_getaffinity(0))])
-        seconds, used = _complete(cluster, operator.process, options.jobs)
+        seconds, used = _complete(cluster, operator.process, options.jobs, options.rounds)
         memory = status_bytes(operator.process.pid, "VmHWM") / 2**20
     section = Section(
         name="many-jobs",
-        title=f"{options.jobs} jobs of 2 clients and 2 rounds, submitted at once; the operator has one core",
+        title=f"{options.jobs} jobs of 2 clients and {options.rounds} rounds, submitted at once; the operator has one core",
         rows=(Row(name="the operator's processor time", unit="s", values=(used,)),),
         checks=(
             Check(name="all Complete", value=seconds, unit="s", goal=GOAL_SECONDS),
@@ -85,11 +86,11 @@ def _cluster(folder: Path) -> Iterator[tuple[Cluster, OperatorProcess]]:
             cluster.close()
 
 
-def _complete(cluster: Cluster, operator: psutil.Process, jobs: int) -> tuple[float, float]:
+def _complete(cluster: Cluster, operator: psutil.Process, jobs: int, rounds: int) -> tuple[float, float]:
     """Submit the jobs; return the seconds until all are complete, and the operator's processor time."""
     began, before = time.perf_counter(), sum(operator.cpu_times()[:2])
     for number in range(jobs):
-        cluster.submit(NAMESPACE, a_job(f"job-{number}"))
+        cluster.submit(NAMESPACE, a_job(f"job-{number}", rounds=rounds))
     while (seconds := time.perf_counter() - began) < LIMIT_SECONDS:
         phases = Counter(job.get("status", {}).get("phase") for job in cluster.api.list("federatedjobs", NAMESPACE))
         print(f"{seconds:6.0f} s  {dict(phases)}", flush=True)

@@ -62,7 +62,7 @@ def simulate(tmp_path, monkeypatch):
     async def scenario(names, *responses, **options):
         sent = []
 
-        async def send(_client, _verb, url, _body):
+        async def send(_client, _verb, url, _body, _form):
             code, body, headers = responses[min(len(sent), len(responses) - 1)]
             sent.append((url.rpartition("/")[2], round(asyncio.get_running_loop().time(), 3)))
             return await asyncio.sleep(0.1, (code, headers, body))

@@ -72,6 +72,9 @@ class ApiServer(FakeApi):
 
     async def _perform(self, request: Request) -> Any:
         prefix, _, rest = request.path.removeprefix("/").partition("/namespaces/")
+        if not rest:  # a list of the whole cluster
+            prefix, _, plural = prefix.rpartition("/")
+            return {"items": await self.list(Kind(prefix, plural), None, labels=request.query.get("labelSelector", ""))}
         namespace, plural, name, *_ = [*rest.split("/"), "", ""]
         kind, query = Kind(prefix, plural), request.query
         body = json.loads(request.body or b"{}")

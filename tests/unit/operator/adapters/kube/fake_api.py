@@ -81,6 +81,10 @@ class FakeApi:
         ]
         return found[:limit]
 
+    async def list_metadata(self, kind, namespace, *, labels="", page):
+        for document in await self.list(kind, namespace, labels=labels):
+            yield {"metadata": document["metadata"]}
+
     async def create(self, kind, namespace, document, *, dry_run=False):
         self._called("dry-run" if dry_run else "create", kind, name_of(document))
         if (kind.plural, namespace, name_of(document)) in self.objects:

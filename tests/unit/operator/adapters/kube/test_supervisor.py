@@ -24,7 +24,8 @@ class FakeDriver:
 
     def __init__(self, key, world):
         self.key, self.world = key, world
-        self.reconciler = self.cache = self
+        self.reconciler = self.cache = self.store = self
+        self.is_resting = False
         self.heard = []
         self.ignored = 0
         """Number of cancellations to ignore."""
@@ -133,6 +134,15 @@ async def test_pod_events_reach_only_their_job(world):
     assert [driver.heard for driver in world.running] == [[], ["without gone", "mnist-client-3-0"]]
     world.supervisor.listed_again()
     assert [driver.heard[-1] for driver in world.running] == ["refresh", "refresh"]
+
+
+@within(leading)
+async def test_a_restarted_watch_does_not_wake_resting_jobs(world):
+    world.hear(document(), document("other", "uid-2"))
+    await settle()
+    world.running[0].is_resting = True
+    world.supervisor.listed_again()
+    assert [driver.heard for driver in world.running] == [[], ["refresh"]]
 
 
 @pytest.mark.parametrize("is_going", [False, True])
