@@ -52,7 +52,7 @@ def main() -> None:
         memory = status_bytes(operator.process.pid, "VmHWM") / 2**20
     section = Section(
         name="many-jobs",
-        title=f"{options.jobs} jobs of 2 clients and {options.rounds} rounds, submitted at once; the operator has one core",
+        title=f"{options.jobs} jobs of 2 clients and {options.rounds} rounds, at once; the operator has one core",
         rows=(Row(name="the operator's processor time", unit="s", values=(used,)),),
         checks=(
             Check(name="all Complete", value=seconds, unit="s", goal=GOAL_SECONDS),

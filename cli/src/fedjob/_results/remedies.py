@@ -16,6 +16,7 @@ from fedjob_operator._core.diagnostics.transfers import REMEDIES
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol._codes.reasons import ACTIONABLE, Reason
+from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN
 
 _CONSEQUENCES: Final = frozenset(
     {
@@ -153,6 +154,11 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         r"low on resource: ([\w-]+)": (
             "The node ran short of {0}, which does not count as a failure. If that happens often, set requests in "
             "`template` that are closer to the real use."
+        ),
+    },
+    Reason.INVALID_SPEC: {
+        rf"FEDJOB_CONFIG: (?:{OLD_CLIENT_PATTERN})": (
+            "The fedjob in the group's image is too old to run scripts. Rebuild the image on the current one."
         ),
     },
     Reason.TRAINER_ERROR: {

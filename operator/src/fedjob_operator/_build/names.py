@@ -37,6 +37,12 @@ UID_CHARACTERS: Final = 8
 """Number of characters of a job's unique id in names."""
 
 
+def container_name(role: PodRole) -> str:
+    """Return the name of the container that runs the program of a role."""
+    names = {PodRole.AGGREGATOR: AGGREGATOR_CONTAINER, PodRole.RESULTS: RESULTS_CONTAINER}
+    return names.get(role, CLIENT_CONTAINER)
+
+
 def unique_name(job: FederatedJob, suffix: str) -> str:
     """Return a name that no other job of the same name ever has."""
     return f"{job.metadata.name}-{job.metadata.uid[:UID_CHARACTERS]}-{suffix}"

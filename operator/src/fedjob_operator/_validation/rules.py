@@ -16,6 +16,7 @@ from fedjob_operator._api.resolve import (
     data_sections,
     data_set_name,
     has_on_demand_pods,
+    scripts_of,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import LateJoiners, as_object, entries
@@ -25,6 +26,8 @@ from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems
 from fedjob_operator._validation.parameters import builtin_problems, training_problems
 from fedjob_operator._validation.privacy import privacy_problems
+from fedjob_operator._validation.results import ignored_results_fields, results_problems
+from fedjob_operator._validation.scripts import script_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_operator._validation.vectorize import vectorize_problems
 from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
@@ -140,7 +143,8 @@ def local_notes(job: FederatedJob) -> list[Problem]:
     for index, group in enumerate(job.spec.client_groups):
         paths += [f"spec.clientGroups[{index}].{name}" for name in _cluster_fields_of_group(group)]
     paths += [f"spec.{name}" for name in _cluster_fields(job.spec)]
-    return [Problem(path, "is ignored by `fedjob run`") for path in paths]
+    notes = [Problem(path, "is ignored by `fedjob run`") for path in paths]
+    return [*notes, *ignored_results_fields(job.spec)]
 
 
 def _cluster_fields_of_group(group: ClientGroup) -> Iterator[str]:
@@ -155,7 +159,7 @@ def _cluster_fields_of_group(group: ClientGroup) -> Iterator[str]:
 
 
 def _cluster_fields(spec: FederatedJobSpec) -> Iterator[str]:
-    if spec.client_state:
+    if spec.client_state and not scripts_of(spec):  # a script's draft has it, and the run's folder does keep its state
         yield "clientState"
     if spec.code:
         yield "code"
@@ -201,6 +205,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
     for field, location in _opened_locations(spec):
         if message := url_problem(location):
             yield Problem(field, message)
+    yield from results_problems(spec)
     yield from training_problems(spec)
     has_custom_algorithm = bool(module_of(spec.strategy.name))  # named as module:Class
     if strategies is not None and spec.strategy.name not in strategies and not has_custom_algorithm:
@@ -208,6 +213,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
         if "." in spec.strategy.name:
             yield Problem("spec.strategy.name", "has a dot; name a class of your own as module:Class")
     else:  # these rules need the traits of a known strategy
+        yield from script_problems(spec)
         yield from table_problems(spec)
         yield from baseline_problems(spec)
         yield from local_steps_problems(spec)

@@ -6,6 +6,7 @@ The command line uses this to check a manifest without a cluster. It builds the 
 from collections.abc import Iterator
 
 from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.results import destination_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -63,3 +64,5 @@ def _templates(job: FederatedJob) -> Iterator[tuple[str, PodRole, int]]:
             yield f"spec.clientGroups[{position}].template", PodRole.CLIENT, indices.first
     if job.spec.evaluation.template and (needs_evaluator(job) or job.spec.serve.replicas):
         yield "spec.evaluation.template", PodRole.EVALUATOR, 0
+    if destination_of(job.spec, on_cluster=True):
+        yield "spec.results.template", PodRole.RESULTS, 0

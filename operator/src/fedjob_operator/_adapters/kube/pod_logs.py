@@ -10,9 +10,9 @@ from fedjob_operator._adapters.kube.client import TRY_SECONDS, Login
 from fedjob_operator._adapters.kube.documents import PODS, JobKey
 from fedjob_operator._adapters.kube.pod_view import one_line
 from fedjob_operator._api.status import MAX_LOG
-from fedjob_operator._build.names import AGGREGATOR_CONTAINER, CLIENT_CONTAINER
+from fedjob_operator._build.names import container_name
 from fedjob_operator._core.state.clients import pod_name
-from fedjob_operator._core.state.observed import PodLog, PodRole, PodView
+from fedjob_operator._core.state.observed import PodLog, PodView
 from fedjob_operator._ports import CallError
 from fedjob_protocol.wire import printable_lines
 
@@ -32,7 +32,7 @@ def logged_container(pod: PodView) -> str:
     """Return the container that ended a pod, or else ours."""
     if pod.failed_sidecar:
         return pod.failed_sidecar
-    return AGGREGATOR_CONTAINER if pod.role is PodRole.AGGREGATOR else CLIENT_CONTAINER
+    return container_name(pod.role)
 
 
 async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:

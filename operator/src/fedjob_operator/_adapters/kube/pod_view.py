@@ -19,11 +19,10 @@ from fedjob_operator._adapters.kube.stops import LOST_CONTAINER, disruption_of, 
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import INDEX_LABEL, ROLE_LABEL, TLS_LABEL
 from fedjob_operator._build.names import (
-    AGGREGATOR_CONTAINER,
-    CLIENT_CONTAINER,
     KEY_LABEL,
     ORDINAL_LABEL,
     POD_GROUP_LABEL,
+    container_name,
 )
 from fedjob_operator._core.state.gpus import gpus_of, names_gpu
 from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
@@ -97,7 +96,7 @@ class _Pod:
         self.spec = as_object(document.get("spec"))
         self.status = as_object(document.get("status"))
         self.is_over = self.status.get("phase") in ("Failed", "Succeeded")
-        self.program_name = AGGREGATOR_CONTAINER if role is PodRole.AGGREGATOR else CLIENT_CONTAINER
+        self.program_name = container_name(role)
         self.container = _first(self.status.get("containerStatuses"), "name", self.program_name)
         """Status of the program's container."""
         self.state = as_object(self.container.get("state"))

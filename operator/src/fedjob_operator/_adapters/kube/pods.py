@@ -38,6 +38,7 @@ from fedjob_operator._adapters.kube.pod_view import pod_uid
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
+from fedjob_operator._api.results import destination_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.status import FederatedJobStatus, KeptVolume, Serving
 from fedjob_operator._api.types import Document, as_object, entries
@@ -310,6 +311,8 @@ def _samples(job: FederatedJob) -> list[tuple[str, CreatePod]]:
             samples.append((f"spec.clientGroups[{position}].template", action))
     if needs_evaluator(job):
         samples.append(("spec.evaluation.template", CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)))
+    if destination_of(job.spec, on_cluster=True):
+        samples.append(("spec.results.template", CreatePod(role=PodRole.RESULTS, index=0, ordinal=0)))
     return samples
 
 
