@@ -11,6 +11,7 @@ from types import MappingProxyType
 from typing import Final
 
 from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
+from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, ONLY_FOR_SCRIPTS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._storage.object_urls import SCHEMES
@@ -44,6 +45,11 @@ def _count_of(value: str, whole: str) -> str:
     percent = f"int({value}.substring(0, {value}.size() - 1))"
     share = f"({percent} * {whole} + 99) / 100"
     return f"(type({value}) == int ? int({value}) : ({percent} * {whole} == 0 ? 1 : {share}))"
+
+
+def _has_script(group: str) -> str:
+    """Return an expression that is true if a group's trainer is a script. The name of a class has a colon."""
+    return f"(has({group}.trainer) && !{group}.trainer.contains(':'))"
 
 
 def _on_round(body: str) -> str:
@@ -161,6 +167,20 @@ _CLIENT_GROUP: Final = (
         field=".maxReplicas",
     ),
     Validation(rule="self.device != 'CPU' || self.gpus == 0", message="must be 0, as device is CPU", field=".gpus"),
+    *(
+        Validation(
+            rule=f"!has(self.{name}) || {_has_script('self')}",
+            message=ONLY_FOR_SCRIPTS,
+            field=f".{name}",
+            reason=FORBIDDEN,
+        )
+        for name in ("args", "torchrunProcesses")
+    ),
+    Validation(
+        rule=f"!has(self.clientsPerPod) || self.clientsPerPod == 1 || !{_has_script('self')}",
+        message=NO_HOSTS,
+        field=".clientsPerPod",
+    ),
 )
 
 _EXTERNAL: Final = (
@@ -279,6 +299,11 @@ _PRIVACY: Final = (
 )
 
 _SPEC: Final = (
+    Validation(
+        rule=f"self.serve.replicas == 0 || self.clientGroups.size() == 0 || !{_has_script('self.clientGroups[0]')}",
+        message=NO_SERVERS,
+        field=".serve.replicas",
+    ),
     Validation(
         rule="!self.clientGroups.exists(g, has(g.external) && has(g.external.federation)) || "
         "self.clientGroups.exists_one(g, has(g.external))",

@@ -48,7 +48,7 @@ def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERV
 
 def script_need(group: ClientGroup) -> Need:
     """Estimate the memory of a client and its script, whose processes each import PyTorch anew."""
-    processes = group.torchrun_processes + 1 if group.torchrun_processes else 1  # torchrun is one too
+    processes = group.torchrun_processes or 1
     size = process_bytes([]) + processes * process_bytes(["torch"], is_forked=False)
     return Need(peak_bytes=size, resting_bytes=size, can_share=False)
 

@@ -27,10 +27,12 @@ from pydantic import ValidationError
 
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, program_name, read_job
 from fedjob_operator._api.resolve import federation_of, has_tls
+from fedjob_operator._api.results import WRITER_MODULE
 from fedjob_operator._api.status import FederatedJobStatus, Serving
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.code import algorithm_variables
 from fedjob_operator._build.config import client_config, ledger_variables
+from fedjob_operator._build.results_pod import writer_variables
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.scheduling.startup import choose_checkpoint
 from fedjob_operator._core.state.actions import CreatePod, DeletePod, FindOrigin
@@ -317,7 +319,7 @@ class LocalPods:
                 environment=environment,
                 folder=settings.trainer_path,
             )
-            if action.role is not PodRole.AGGREGATOR and not self._has_preloaded:
+            if action.role in (PodRole.CLIENT, PodRole.EVALUATOR) and not self._has_preloaded:
                 for folder in (settings.code_path or settings.trainer_path).split(os.pathsep):
                     settings.forks.load(trainer_libraries(job, Path(folder)))  # the aggregator needs none
                 self._has_preloaded = True
@@ -326,6 +328,8 @@ class LocalPods:
     def _command(self, job: FederatedJob, action: CreatePod) -> tuple[str, list[str], dict[str, str]]:
         """Return module, arguments and additional environment of a program."""
         settings = self._settings
+        if action.role is PodRole.RESULTS:
+            return WRITER_MODULE, [], writer_variables(job, str(settings.folder))
         host, port = settings.address
         if action.role is PodRole.AGGREGATOR:
             folder = str(settings.folder / program_name(action.role, action.index))
@@ -369,7 +373,7 @@ class LocalPods:
         if group.device is Device.CPU:
             return {}
         key = (action.role, action.index, action.ordinal)
-        count = group.gpus or group.torchrun_processes or 1
+        count = max(group.gpus, 1)
         self._gpu_slots.pop(key, None)
         slot = free_slot(dict(self._gpu_slots.values()), count)
         self._gpu_slots[key] = slot, count

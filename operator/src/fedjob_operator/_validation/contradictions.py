@@ -29,6 +29,7 @@ from fedjob_operator._validation.federation import federation_contradictions
 from fedjob_operator._validation.parameters import parameter_problems
 from fedjob_operator._validation.privacy import privacy_contradictions
 from fedjob_operator._validation.results import results_contradictions
+from fedjob_operator._validation.scripts import script_contradictions
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -46,6 +47,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_strategy_problems(spec),
         *_client_count_problems(spec),
         *_group_problems(spec),
+        *script_contradictions(spec),
         *_too_large_for_members(spec),
         *federation_contradictions(spec),
         *results_contradictions(spec),

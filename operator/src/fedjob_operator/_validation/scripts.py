@@ -42,6 +42,10 @@ def script_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         path = f"spec.clientGroups[{position}]"
         if any("\0" in argument for argument in command.args):
             yield Problem(f"{path}.args", "has a null character, which no command line can hold; remove it")
+        gpus = spec.client_groups[position].gpus
+        if 0 < gpus < (command.torchrun_processes or 1):
+            cause = f"{command.torchrun_processes}, but gpus is {gpus}, and each process needs its own GPU"
+            yield Problem(f"{path}.torchrunProcesses", f"{cause}; make them equal")
         if differential(spec.privacy, PrivacyUnit.RECORD):
             cause = "a script has its own training loop, so its examples cannot be clipped"
             yield Problem(f"{path}.trainer", f"{cause}; use unit Client, or a TorchTrainer")
