@@ -20,7 +20,7 @@ from fedjob_client.settings import prepare_environment
 from fedjob_protocol._lazy_model import build_models
 from fedjob_protocol._registry.builtin import WORKLOAD_PARTS
 from fedjob_protocol._runtime.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
-from tests.support.forks.starts import Launcher, forking
+from tests.support.forks.starts import PRELOAD_VARIABLE, Launcher, forking
 
 PRELOADED = (
     *PROGRAM_MODULES,
@@ -64,7 +64,7 @@ APPLIED_LATER = ("PYTHONPATH", "PYTHONIOENCODING", "PYTHONUNBUFFERED")
 def main():
     gc.disable()
     prepare_environment(os.environ)
-    for module in PRELOADED:
+    for module in (*PRELOADED, *os.environ.get(PRELOAD_VARIABLE, "").split()):
         importlib.import_module(module)
     for parts in WORKLOAD_PARTS.values():
         for reference in parts.values():

@@ -20,6 +20,8 @@ from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol.config import ONE_THREAD
 
 PR_SET_CHILD_SUBREAPER = 36
+PRELOAD_VARIABLE = "TEST_LAUNCHER_MODULES"
+"""Further modules for the launcher to import, separated by spaces."""
 SCRIPTS = {str(Path(sys.executable).with_name(name)): name.replace("-", "_") for name in ("fedjob", "fedjob-client")}
 _start_cold = subprocess.Popen._execute_child
 _SIGNATURE = inspect.signature(_start_cold)

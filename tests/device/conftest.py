@@ -1,0 +1,70 @@
+"""``FEDJOB_TEST_DEVICE`` chooses the device of these tests: ``emulated``, or ``cuda`` for a real card.
+
+They need the environment of ``make test-adapters``, and a pytest process of their own, since the emulation changes how
+the client is imported. Without the variable, none is collected.
+"""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.support.forks.starts import PRELOAD_VARIABLE
+from tests.support.second_device import startup
+
+CHOICE = os.environ.get("FEDJOB_TEST_DEVICE")
+DEVICE = startup.NAME if CHOICE == "emulated" else "cuda"
+"""PyTorch's name for the type of the device."""
+collect_ignore_glob = [] if CHOICE else ["test_*.py"]
+
+if CHOICE == "emulated":
+    from tests.support.second_device.build import built
+
+    os.environ[startup.LIBRARIES_VARIABLE] = str(built())
+    # Not with a real card: if an import started its driver, no forked program could use it.
+    os.environ[PRELOAD_VARIABLE] = "torch torch._dynamo"
+elif CHOICE not in (None, "cuda"):
+    raise pytest.UsageError(f"FEDJOB_TEST_DEVICE is {CHOICE!r}; set it to emulated or cuda")
+if CHOICE:
+    os.environ["PYTHONPATH"] = str(Path(startup.__file__).with_name("path"))
+    startup.install()
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Ignore the warnings of libraries about each other."""
+    for item in items:
+        if item.path.parent == Path(__file__).parent:
+            item.add_marker(pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::FutureWarning"))
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _card() -> None:
+    from fedjob_client.torch._device import check_torch_gpu  # noqa: PLC0415 - after the lines above
+
+    check_torch_gpu()  # without a card, all tests fail with its reason
+
+
+class Witness:
+    """Tells where the backward passes of a test and its programs have run."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def devices(self) -> set[str]:
+        """Return names such as ``cuda:0``."""
+        return {file.name.split()[1] for file in self._folder.iterdir()}
+
+    def types(self) -> set[str]:
+        """Return names such as ``cuda``."""
+        return {device.partition(":")[0] for device in self.devices()}
+
+    def processes(self) -> int:
+        """Return the number of processes that have trained on the device."""
+        return len({file.name.split()[0] for file in self._folder.glob(f"* {DEVICE}:*")})
+
+
+@pytest.fixture
+def witness(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Witness:
+    folder = tmp_path_factory.mktemp("witness")
+    monkeypatch.setenv(startup.WITNESS_VARIABLE, str(folder))
+    return Witness(folder)
