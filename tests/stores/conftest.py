@@ -20,7 +20,7 @@ from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
 
 SECRET = "c2VjcmV0LW9mLXRoZS10ZXN0"
-USERS = {"key-of-admin": ["Admin", "Read", "Write", "List"], "key-of-reader": ["Read"]}
+USERS = {"key-of-admin": ["Admin", "Read", "Write", "List"], "key-of-reader": ["Read"], "key-of-writer": ["Write"]}
 
 
 def admin(endpoint, prefix=None):
@@ -102,6 +102,10 @@ class Bucket:
 
     def get(self, key):
         return bytes(self.store.get(key).bytes())
+
+    def files(self, url):
+        folder = url.removeprefix(f"{self.url}/")
+        return {Path(item["path"]).name: self.get(item["path"]) for item in self.store.list(folder).collect()}
 
 
 @pytest.fixture

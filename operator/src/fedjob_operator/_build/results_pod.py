@@ -13,7 +13,7 @@ from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import recorded_spec
 from fedjob_operator._build.access import AUTHORITY_KEY, READER_SECRET, secret_variable
-from fedjob_operator._build.names import TOKEN_KEY, secret_name
+from fedjob_operator._build.names import RESULTS_CONTAINER, TOKEN_KEY, secret_name
 from fedjob_operator._build.pod_parts import pod_spec, program_container
 from fedjob_operator._core.lifecycle.delivery import as_complete
 from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TLS_AUTHORITY_VARIABLE
@@ -41,7 +41,7 @@ def results_pod_spec(job: FederatedJob, aggregator_url: str | None, settings: Jo
     """Return the spec of the pod. One that only tests the destination has no aggregator."""
     assert job.spec.results is not None
     container = program_container(
-        name="results",
+        name=RESULTS_CONTAINER,
         image=settings.results.image,
         port=0,
         resources=settings.aggregator.resources,  # both hold the model in memory

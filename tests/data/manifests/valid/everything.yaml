@@ -88,3 +88,5 @@ spec:
   serve: {replicas: 2}
   managedBy: kueue.x-k8s.io/multikueue
   clientState: {persistent: false, size: 5Gi, storageClassName: fast}
+  results: {claimName: out, path: runs, template: {spec: {serviceAccountName: writer}}}
+  commonMetadata: {labels: {cost-centre: research}, annotations: {example.com/owner: ada}}
