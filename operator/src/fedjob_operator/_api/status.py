@@ -160,8 +160,8 @@ class JobWarning(Answer):
     """A way in which the result differs from what the manifest suggests."""
 
     reason: Text
-    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-    StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
+    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, NotDeterministic, TensorsMissing,
+    BudgetRestarted, StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
