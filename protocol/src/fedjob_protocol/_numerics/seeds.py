@@ -11,6 +11,11 @@ def training_seed(*, seed: int, round_number: int, index: int) -> int:
     return _seed("train", seed, round_number, index)
 
 
+def evaluation_seed(*, seed: int, round_number: int, index: int) -> int:
+    """Return the seed with which a client's script evaluates the model of a round."""
+    return _seed("evaluate", seed, round_number, index)
+
+
 def init_seed(*, seed: int) -> int:
     """Return the seed of the initial model; the same for every client that creates it."""
     return _seed("init", seed)

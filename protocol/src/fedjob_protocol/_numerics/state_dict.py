@@ -38,6 +38,12 @@ def as_type(array: AnyArray, dtype: str | None) -> AnyArray:
     return np.asarray(np.rint(array)).astype(dtype)
 
 
+def with_aliases(arrays: Mapping[str, AnyArray], aliases: Mapping[str, str] | None) -> dict[str, AnyArray]:
+    """Add the further names of tied tensors, without copying those."""
+    tied = {alias: arrays[name] for alias, name in (aliases or {}).items() if name in arrays}
+    return {**tied, **arrays}
+
+
 def packed(arrays: Mapping[str, AnyArray]) -> tuple[Constant, ...]:
     """Compress constants, the smallest first; leave out those that exceed the limits."""
     names_by_content: dict[tuple[str, tuple[int, ...], str], list[str]] = {}

@@ -48,6 +48,8 @@ class ModelDescription(Answer):
     dtypes: Mapping[str, TypeName] = Field(default={})
     """Types of the tensors that are not real numbers. A complex one is stored with a last axis of 2."""
     constants: tuple[Constant, ...] = ()
+    aliases: Mapping[str, str] | None = Field(default=None, exclude_if=is_absent)
+    """For each further name of a tied tensor, the name under which the model has it."""
     lacks_constants: bool = False
     """True if the module has further constants, such as frozen weights."""
     loading: Literal["Whole", "Part", "Peft"] | None = None

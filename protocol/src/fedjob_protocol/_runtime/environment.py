@@ -8,5 +8,7 @@ FIXED_HASH_SEED: Final = {HASH_SEED_VARIABLE: "0"}
 that a trainer numbers with one."""
 TEMPORARY_STATE_VARIABLE: Final = "FEDJOB_TEMPORARY_STATE"
 """``1`` if a client's state directory is deleted with its pod."""
+SCRIPT_VARIABLE: Final = "_FEDJOB_SCRIPT"
+"""Tells a training script that a client has started it, and with which settings."""
 UNREAD_DRAFT_VARIABLE: Final = "_FEDJOB_UNREAD_DRAFT"
 """Tells the clients of `fedjob.fit` that their manifest was drafted without reading their tables."""

@@ -41,6 +41,7 @@ def measure(question: NeedQuestion) -> Need:
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client._checks.trial_steps import _survey  # noqa: PLC0415
     from fedjob_client._program.loading import JobLoader  # noqa: PLC0415
+    from fedjob_client._training.wrappers import script_of  # noqa: PLC0415
 
     for name in question.libraries:
         importlib.import_module(name)
@@ -59,7 +60,9 @@ def measure(question: NeedQuestion) -> Need:
     gc.collect()
     ranks = sys.modules.get("fedjob_client.torch._ranks.processes")
     processes = [os.getpid(), *(ranks.processes().ids if ranks else ())]
-    peaks, present_sizes = zip(*map(_private_bytes, processes), strict=True)
+    script = script_of(trainer)
+    script_processes = script.processes.ids if script else []
+    peaks, present_sizes = zip(*map(_private_bytes, processes + script_processes), strict=True)
     peak = sum(peaks) - library_bytes
     resting = sum(present_sizes) - library_bytes
     in_transfer = MODELS_IN_TRANSFER * model_bytes
@@ -70,7 +73,7 @@ def measure(question: NeedQuestion) -> Need:
         peak_bytes=int(MARGIN * (max(peak, resting + unmeasured) + in_transfer + for_baseline)),
         resting_bytes=int(MARGIN * (resting + in_transfer)),
         gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unmeasured),
-        gpus=len(processes),
+        gpus=len(script_processes or processes),
         is_spread=hasattr(trainer, "_fedjob_is_placed_by_us") and trainer._fedjob_is_placed_by_us(),  # noqa: SLF001
         can_share=loader.hosting_problem is None,
     )

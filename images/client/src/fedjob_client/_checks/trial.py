@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any, Final
 from fedjob_client._checks.leaks import Verdict, judge, unknown
 from fedjob_client._checks.orders import Orders, UnfinishedError
 from fedjob_client._lifecycle.identity import VARIABLES
-from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
+from fedjob_client.errors import ArchitectureError, ClientError, DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import prepare_environment, read_config
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.long_variables import long_variable
 from fedjob_protocol._runtime.process import log_to_stderr
 from fedjob_protocol.config import ClientConfig
@@ -67,13 +68,17 @@ def _read(training: str, options: str) -> tuple[TrainingConfig, TrialOptions]:
 
 
 def _import(trainer: str, folder: str) -> int:
+    from fedjob_client._scripts.trainer import check_syntax  # noqa: PLC0415
     from fedjob_client.trainer import load_trainer  # noqa: PLC0415
 
     first_client = ("0", "clients-0", "clients")  # index, name and group, which a trainer may read at its import
     for name, value in zip(VARIABLES, first_client, strict=True):
         os.environ.setdefault(name, value)
     try:
-        load_trainer(trainer, folder)
+        if is_script(trainer):
+            check_syntax(trainer, folder)
+        else:
+            load_trainer(trainer, folder)
     except TrainerError as error:
         print(explained(error), file=sys.stderr)
         return MISSING_MODULE if isinstance(error.__cause__, ModuleNotFoundError) else 1
@@ -82,7 +87,7 @@ def _import(trainer: str, folder: str) -> int:
 
 def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> dict[str, Any]:
     """Call the trainer, and then check it for leaks. Exit if it has one that would change the job's model."""
-    check = options.leaks
+    check = None if is_script(config.trainer) else options.leaks  # a script has a process of its own
     began = time.monotonic()
     orders = Orders(check.libraries) if check else None
     trial = _run_steps(config, training, options)
@@ -160,3 +165,8 @@ if __name__ == "__main__":
         main()
     except (ArchitectureError, DataError, SettingsError) as error:  # a traceback would only show our code
         sys.exit(f"fedjob: {error}")
+    except ClientError as error:
+        tried = read_config(os.environ)
+        if tried is None or not is_script(tried.trainer):
+            raise
+        sys.exit(f"fedjob: {error}")  # the script's process has printed its own traceback

@@ -21,6 +21,7 @@ from fedjob_client._checks.first_round import first_round
 from fedjob_client._checks.groups import check_possible, tell_gain
 from fedjob_client._checks.pair import _update_digest
 from fedjob_client._checks.rehearsal import survey_here
+from fedjob_client._checks.script_restart import check_script_restart
 from fedjob_client._compat.module_state import digests_of, own_modules
 from fedjob_client._datasets.partition import FewHeldOutError
 from fedjob_client._differential.records import NoisyTrainer
@@ -39,6 +40,7 @@ from fedjob_client._training.training import (
     metrics_text,
     trained,
 )
+from fedjob_client._training.wrappers import script_of
 from fedjob_client.errors import DataError, SettingsError, one_line
 from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
@@ -54,6 +56,7 @@ from fedjob_protocol.training import TrainingConfig
 
 FATES: Final = {
     "shared": "in the job's model",
+    "tied": "further names of shared ones, which travel once",
     "local": "each client keeps its own",
     "constant": "each client creates them",
     "unread": "counters without effect",
@@ -131,13 +134,17 @@ def _call_trainer(
         results["idle_gpus"] = idle
         print(f"gpus: this client {idle}")
     _check_state(results, job)
-    if callable(getattr(job.trainer, "evaluate", None)):
+    script = script_of(job.trainer)
+    needs_no_evaluate = script and not script.ready.can_evaluate and not options.evaluates
+    if callable(getattr(job.trainer, "evaluate", None)) and not needs_no_evaluate:
         # The sum of arrays without dimensions is a number, which Flower refuses.
         after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
         if problem := job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1)):
             _evaluate_as_evaluator(results, after, training, options, problem)
     is_quick_to_repeat = results["seconds"] <= MAX_REPEATED_SECONDS
-    if warning := _check_restart(job, base, training, changed_globals=changed if is_quick_to_repeat else []):
+    if script:
+        results |= check_script_restart(job, base, training)
+    elif warning := _check_restart(job, base, training, changed_globals=changed if is_quick_to_repeat else []):
         results["warning"] = warning
     return base, _update_digest(delta, results["examples"])
 

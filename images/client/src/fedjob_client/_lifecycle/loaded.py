@@ -23,7 +23,7 @@ from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site_cache import SiteCache
-from fedjob_client._training.wrappers import current_preparation, examples_of, inner_trainer, table_of
+from fedjob_client._training.wrappers import current_preparation, examples_of, inner_trainer, script_of, table_of
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import set_identity
@@ -121,6 +121,7 @@ class Loaded:
             if has_read_other_order:
                 self._is_stale = True
         if self._is_stale:
+            self.end_script()
             self.current_trainer = None
             self.site_cache = SiteCache()  # the new trainer may read other rows
             self.keeper.release()
@@ -129,6 +130,11 @@ class Loaded:
         if self.current_trainer is None:
             self.current_trainer = self._make()
         return self.current_trainer
+
+    def end_script(self) -> None:
+        """Kill the processes of the job's script, if it has one. A later call would start them again."""
+        if script := script_of(self.current_trainer):
+            script.processes.kill()
 
     def discard_trainer(self) -> None:
         """Let the next call start with a new trainer and the stored state, as after a restart."""

@@ -33,10 +33,11 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
-from fedjob_client._lifecycle.source_code import code_folders, top_level_name
+from fedjob_client._lifecycle.source_code import code_folders, read_script, top_level_name
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import state_name
+from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tables.workload import built_in_factory
@@ -49,6 +50,7 @@ from fedjob_client._watched import watched_data
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
@@ -110,7 +112,7 @@ class TrainerLoader:
         self._provenance = ProvenanceTracker(config, self._data, settings)
         self._data_reads: set[str] = set()
         """The fields of the data's settings that the user's trainers have read."""
-        self._factory = self._import(config.trainer, config) if config.trainer else built_in_factory(config)
+        self._factory = self._factory_for(config)
         if self._is_host:
             self._factory = self.bases.wrap(self._factory)
         import_algorithm(config, is_member=self._is_member)  # last: it may be in the trainer's module
@@ -194,6 +196,16 @@ class TrainerLoader:
 
         make = partial(self._make, config, context, make_for)
         return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
+
+    def _factory_for(self, config: ClientConfig) -> TrainerFactory:
+        if config.trainer is None:
+            return built_in_factory(config)
+        if not is_script(config.trainer):
+            return self._import(config.trainer, config)
+        check_script_job(config)
+        self.hosting_problem = f"trainer {config.trainer} is a script, which needs a process for each client"
+        find_file = _unchanged_script(config.trainer, config.trainer_path)
+        return partial(ScriptTrainer, config.model_copy(update={"data": self._data}), find_file)
 
     def _import(self, reference: str, config: ClientConfig) -> TrainerFactory:
         """Import a user's trainer, and note which generators its module seeds and which identity it reads."""
@@ -324,6 +336,20 @@ class TrainerLoader:
         return trainer
 
 
+def _unchanged_script(reference: str, trainer_path: str | None) -> Callable[[], Path]:
+    """Return a function that gives a script's file, as long as its code has the fingerprint that the job was told."""
+    file = script_file(reference, trainer_path)
+    read = partial(read_script, file, code_folders(trainer_path))
+    first = read()
+
+    def find_file() -> Path:
+        if read() != first:
+            raise TrainerError(f"trainer {reference}: its code has changed; undo that, or restart the client")
+        return file
+
+    return find_file
+
+
 @lru_cache(maxsize=MAX_KNOWN_CLIENTS)
 def _client_folder(root: Path, job: str, index: int) -> Path:
     return root.joinpath(job, f"client-{index}")
@@ -331,7 +357,8 @@ def _client_folder(root: Path, job: str, index: int) -> Path:
 
 def _job_digest(config: ClientConfig) -> str:
     """Identify a member's job. The server chooses its id, and must not carry one data set's state over to another."""
-    job = config.model_dump_json(include={"trainer", "data", "privacy"}, exclude_defaults=True)
+    fields = {"trainer", "args", "torchrun_processes", "data", "privacy"}
+    job = config.model_dump_json(include=fields, exclude_defaults=True)
     return hashlib.sha256(job.encode()).hexdigest()
 
 
@@ -357,5 +384,7 @@ def own_modules(config: ClientConfig) -> list[ModuleType]:
 
 def trainer_class(config: ClientConfig) -> type | None:
     """Return the class of a job's own trainer; ``None`` for a built-in model, or if a function creates it."""
+    if is_script(config.trainer):
+        return ScriptTrainer
     factory = load_trainer(config.trainer, config.trainer_path) if config.trainer else None
     return factory if isinstance(factory, type) else None

@@ -30,6 +30,7 @@ from fedjob_client._training.torch_lookup import (
 from fedjob_client._training.wrappers import (
     inner_trainer,
     is_prepared,
+    script_of,
 )
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import shortened
@@ -127,6 +128,8 @@ class MeaningTracker:
             if parts := classes_in(dataset):
                 dataset_mappings += [mapping for mapping, _ in parts]
                 loaders.append([numbering for _, numbering in parts])
+        if script := script_of(trainer):  # its loaders are in another process
+            loaders += script.observed.numberings
         numberings = _related_numberings(loaders)
 
         inner = _inner(trainer)
@@ -185,6 +188,8 @@ def _base_signature(trainer: Any) -> Meaning:
         declared = declared.hex()
     if isinstance(declared, str | int):
         return Meaning(base=hashed(str(declared), 32))
+    if script := script_of(trainer):
+        return Meaning(frozen=script.ready.model.frozen)
     if is_torch_trainer(trainer) and trainer.shared != "all":
         # For each tensor, whether it is shared, personal or frozen.
         roles = trainer._fedjob_fates  # noqa: SLF001 - our own
@@ -229,6 +234,8 @@ def _ask_for_held_out(trainer: Any) -> None:
 
 def _has_personal_classes(trainer: Any) -> bool:
     """Return whether the output layer stays at the client, which may then number its classes as it likes."""
+    if script := script_of(trainer):
+        return script.ready.model.has_personal_output
     inner = _inner(trainer)
     if not is_torch_trainer(inner):
         return False

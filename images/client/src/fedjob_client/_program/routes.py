@@ -145,6 +145,8 @@ async def dismiss(request: Request) -> Response:
         _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
     else:
         _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
+        if service.loaded is not None:
+            service.loaded.end_script()  # it would hold its GPU until the next job
         is_started_by_agent = service.guard is not None  # in a federation, for this job alone
         if service.is_outside and not is_started_by_agent:
             _log.info("this client waits for the server's next job; stop it if you do not want it to take part")

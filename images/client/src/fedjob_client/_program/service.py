@@ -283,10 +283,13 @@ class Service:
         Its steps are removed first. A task that arrived meanwhile would appear in the audit log under the next job.
         """
         steps = self._steps
+        loaded = self.loaded
         self._steps = None
         self.loaded = None
         if steps is not None:
             await steps.close()
+        if loaded is not None:
+            loaded.end_script()
         await self.close()
         # Under an agent, other jobs may be running, and only the agent knows which have ended.
         if self.settings.state_dir is not None and not self._is_started_by_agent:

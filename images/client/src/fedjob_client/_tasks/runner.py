@@ -364,24 +364,32 @@ class Runner:
             await self._report(client, self.delivery.failures.get(client, common))
 
     async def _name_straggler(self) -> None:
-        """Log where the current call is. A host also reports its client, since all behind it will miss the deadline."""
+        """Log where the current call is.
+
+        A host also reports its client, since all behind it will miss the deadline. A script's line is reported too.
+        """
         turn = self._turns.current
         missing = self.delivery.missing
         count = len(self.task.clients)
         if turn is None:
             return
         busy = f"has been busy with client {turn.client} ({turn.what}) for {time.monotonic() - turn.began:.1f} s"
-        stack = turn.stack()
+        script = self._turns.script
+        place, stack = await asyncio.to_thread(script.processes.stacks) if script else ("", turn.stack())
         _log.warning(
             "round %d: the deadline is near, and this process %s. It is here:\n%s", self.task.round, busy, stack
         )
         is_host = len(self._turns.clients.indices) > 1
-        if not is_host:  # a single client may still be in time; otherwise the aggregator names it
+        if is_host:
+            message = (
+                f"its host has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "
+                "`fedjob logs` shows where it hangs; otherwise raise deadlineSeconds, or lower clientsPerPod"
+            )
+        elif place and self._turns.current is turn and missing:  # the script has not finished meanwhile
+            where = "" if self._turns.worker.hides_details else place
+            message = f"the script is still running at the deadline{where}; unless it hangs, raise deadlineSeconds"
+        else:  # a single client may still be in time; otherwise the aggregator names it
             return
-        message = (
-            f"its host has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "
-            "`fedjob logs` shows where it hangs; otherwise raise deadlineSeconds, or lower clientsPerPod"
-        )
         traceback = "" if self._turns.worker.hides_details else stack
         failure = TrainerFailed(reason=Reason.DEADLINE_EXCEEDED, message=message, traceback=traceback)
         straggler = turn.client if turn.client in missing else next(iter(missing))

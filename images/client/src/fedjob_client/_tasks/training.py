@@ -40,6 +40,7 @@ from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import InitTask, TrainTask
 from fedjob_protocol._privacy.settings import Differential, PrivacyUnit
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol.aggregator_api import TrainingReport
 
 _HIDDEN_STEPS: Final = {
@@ -66,7 +67,7 @@ def check_support(job: Loaded) -> Differential | None:
     """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
     settings = _checked_settings(job)
     check_training(job)
-    if job.config.traits.needs_sgd and job.config.trainer:
+    if job.config.traits.needs_sgd and job.config.trainer and not is_script(job.config.trainer):
         _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
     # The trainer of a table exists only after the survey.
     if settings is not None and settings.unit is PrivacyUnit.RECORD and job.table is None:

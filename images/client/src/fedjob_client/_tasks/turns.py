@@ -16,8 +16,10 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._scripts.trainer import ScriptTrainer
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.trainer_thread import Worker
+from fedjob_client._training.wrappers import script_of
 from fedjob_protocol._messages.host_api import BUSY_WITH
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
@@ -87,6 +89,11 @@ class Turns:
         if termination_log:
             with suppress(OSError):  # then only the client's name is missing from a message
                 self._log_descriptor = os.open(termination_log, os.O_WRONLY | os.O_CREAT, 0o644)
+
+    @property
+    def script(self) -> ScriptTrainer | None:
+        """The trainer of the job's script, if it has one that has started."""
+        return script_of(self.clients.current_trainer) if isinstance(self.clients, Loaded) else None
 
     async def call(
         self,

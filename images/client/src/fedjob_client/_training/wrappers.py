@@ -12,6 +12,7 @@ instead of these functions.
 
 from typing import Any
 
+from fedjob_client._scripts.trainer import ScriptTrainer
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.personal import Personal
@@ -51,6 +52,12 @@ def inner_trainer(trainer: Trainer) -> Any:
     """Return the trainer that the job names, without any wrapper; raise `DataError` unless `is_prepared`."""
     trainer = _without_table(trainer)
     return trainer.inner if isinstance(trainer, Personal) else trainer
+
+
+def script_of(trainer: Trainer | None) -> ScriptTrainer | None:
+    """Return the trainer that runs the job's script, if it has one. A script never has a table."""
+    inner: object = trainer.inner if isinstance(trainer, Personal) else trainer
+    return inner if isinstance(inner, ScriptTrainer) else None
 
 
 def _without_table(trainer: Trainer) -> Trainer:

@@ -104,6 +104,19 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
     return entries
 
 
+def aliases_of(model: Any, entries: Sequence[Entry]) -> dict[str, str]:
+    """Return the first name of each shared tensor that has several, by its further names."""
+    tensors = tensors_of(model)
+    first_names: dict[int, str] = {}
+    aliases = {}
+    for entry in entries:
+        if entry.fate is Fate.SHARED:
+            first = first_names.setdefault(id(tensors[entry.key]), entry.name)
+            if first != entry.name:
+                aliases[entry.name] = first
+    return aliases
+
+
 def is_adapter(model: Any) -> bool:
     """Return whether PEFT saves a module's trainable parameters. Of a prompt encoder it saves only the output."""
     peft = sys.modules.get("peft")

@@ -1,0 +1,177 @@
+"""The messages between a client and the processes of its script, and the connection that carries them.
+
+A process reads its `Launch` from the environment, and sends `Ready` when the script reaches its loop. It then answers
+each request with one message, which may be a `Failure`. Under ``torchrunProcesses`` there are several processes, the
+*ranks*; all get every request, and the results of rank 0 count. Messages hold no objects of PyTorch or of the script.
+"""
+
+import base64
+import pickle
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeAlias
+
+from fedjob_client.errors import ClientError
+from fedjob_client.trainer import ClientContext, Params
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._records.model_signature import FrozenSketch
+from fedjob_protocol._runtime.environment import SCRIPT_VARIABLE
+from fedjob_protocol._runtime.long_variables import as_variables, long_variable
+from fedjob_protocol._tables.csv_columns import CsvColumns
+
+START: Final = "start"
+"""The client's first message: the process can no longer be orphaned, and may run the script."""
+
+KeptStates: TypeAlias = dict[str, bytes]
+"""The pickled states of one rank's ``keep``, under names such as ``keep[0] (Adam)``."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Launch:
+    """All that a process knows at its start. The workers of its data loaders inherit it."""
+
+    context: ClientContext
+    clients: int
+    folders: tuple[str, ...]
+    """The job's folders of code, for the import path."""
+    client_pid: int
+    rank: int = 0
+    ranks: int | None = None
+    channel: int = -1
+    """This field and the following ones are inherited descriptors."""
+    stack_pipe: int = -1
+    store_socket: int | None = None
+    """For rank 0: the listening socket at which the ranks meet."""
+
+    def variables(self) -> dict[str, str]:
+        """Return the environment variables that carry it."""
+        return as_variables(SCRIPT_VARIABLE, base64.b64encode(pickle.dumps(self)).decode())
+
+    @staticmethod
+    def read(environment: Mapping[str, str]) -> "Launch":
+        """Undo `variables`."""
+        data = base64.b64decode(long_variable(environment, SCRIPT_VARIABLE))
+        launch: Launch = pickle.loads(data)  # noqa: S301 - from the parent process
+        return launch
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelFacts:
+    """The model as the script has passed it to its loop."""
+
+    description: ModelDescription | None = None
+    fates: dict[str, str] = field(default_factory=dict)
+    learned: tuple[str, ...] = ()
+    frozen: FrozenSketch | None = None
+    has_personal_output: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observed:
+    """Facts that a client would see for itself if the script ran in its process."""
+
+    is_on_gpu: bool
+    privacy_source: str | None
+    data_reads: frozenset[str]
+    """The fields of the data's settings that were read."""
+    columns: CsvColumns | None
+    numberings: list[list[dict[str, int]]]
+    """The numbers of the classes, for each data set of each loader that was used."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ready:
+    """The script has reached its loop."""
+
+    model: ModelFacts
+    kept_names: tuple[str, ...]
+    can_evaluate: bool
+    observed: Observed
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Initialize:
+    """Asks for the initial model: the script's own, or the job's tensors among ``saved``. The answer is `Params`."""
+
+    saved: Params | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepRequest:
+    """Asks for a training or an evaluation. The answer is a `StepResult`."""
+
+    round: int
+    params: Params
+    training: dict[str, Any] | None
+    """The fields of the `TrainConfig`; ``None`` for an evaluation."""
+    kept: KeptStates
+    """Empty before the first training."""
+    columns: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """The effect of a training on the model."""
+
+    delta: Params = field(default_factory=dict)
+    step_sizes: dict[str, float] | None = None
+    checksum: int = 0
+    """Of the learned tensors, in which all ranks have to agree."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepResult:
+    """The result of a training; an evaluation has only the first three fields."""
+
+    num_examples: int
+    metrics: dict[str, Any]
+    observed: Observed
+    change: Change = field(default_factory=Change)
+    kept: KeptStates = field(default_factory=dict)
+    training_reads: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Failure:
+    """The script cannot go on."""
+
+    kind: type[ClientError]
+    message: str
+    public: str | None = None
+    """A message that cannot quote the data, if there is one."""
+    type_name: str
+    traceback: str
+    missing_module: str | None = None
+
+
+class Channel:
+    """One end of a pair of sockets. Arrays are streamed, so that a message is never in memory twice."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._socket = connection
+        self._reader = connection.makefile("rb")
+
+    def fileno(self) -> int:
+        """Return the descriptor."""
+        return self._socket.fileno()
+
+    def send(self, message: object) -> None:
+        """Send a message; raise `OSError` if the other side is gone."""
+        pickle.dump(message, self, pickle.HIGHEST_PROTOCOL)
+
+    def write(self, data: Any, /) -> None:
+        """Send a part of a pickle, which may be an array in Fortran's order."""
+        self._socket.sendall(pickle.PickleBuffer(data).raw())
+
+    def receive(self) -> Any:
+        """Wait for a message; raise `EOFError` if the other side is gone."""
+        try:
+            return pickle.load(self._reader)  # noqa: S301 - from a parent or child with the same rights
+        except (OSError, pickle.UnpicklingError) as error:
+            raise EOFError from error
+
+    def close(self) -> None:
+        """Close this end."""
+        self._reader.close()
+        self._socket.close()

@@ -1,0 +1,37 @@
+"""Show a script's own frames, for an exception and for a process that hangs or has crashed.
+
+In the last two cases no Python code can answer. So `faulthandler` writes the stack to a pipe, and the client reads it.
+"""
+
+import re
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from traceback import FrameSummary, format_list
+from typing import Final
+
+from fedjob_client.errors import _is_users, _our_folders
+
+_DUMPED_FRAME: Final = re.compile(r'File "(.*)", line (\d+) in (.*)')
+
+
+def dumped_frames(dump: str) -> list[FrameSummary]:
+    """Return the script's frames in the last stack that `faulthandler` has written, the outermost first."""
+    _, _, last_stack = dump.rpartition("most recent call first")
+    frames = [FrameSummary(file, int(line), name) for file, line, name in _DUMPED_FRAME.findall(last_stack)]
+    return script_frames(reversed(frames))
+
+
+def script_frames(frames: Iterable[FrameSummary]) -> list[FrameSummary]:
+    """Leave out the frames of fedjob, and those that start the script."""
+    return [frame for frame in frames if not frame.filename.startswith((*_our_folders(), "<frozen "))]
+
+
+def place_of(frames: Sequence[FrameSummary]) -> str:
+    """Return the innermost line of the user's code for the end of a message, as in `` (train.py, line 7)``."""
+    own = [frame for frame in frames if _is_users(frame)] or frames[:1]  # the script itself may be installed
+    return f" ({Path(own[-1].filename).name}, line {own[-1].lineno})" if own else ""
+
+
+def stack_text(frames: list[FrameSummary]) -> str:
+    """Return frames as a traceback shows them."""
+    return "".join(format_list(frames))

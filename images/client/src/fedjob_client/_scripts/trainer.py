@@ -1,0 +1,278 @@
+"""The trainer of a job whose ``trainer`` is a script: each of its calls is a request to the script's process.
+
+The trainer holds the pickled states of the script's ``keep``, and sends them with every request. So a round that
+follows another one takes the same path as a repeated one, or one in a new process.
+"""
+
+import logging
+import math
+import os
+import time
+import weakref
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_client._gpu import cuda_available
+from fedjob_client._scripts.messages import Initialize, Launch, Observed, Ready, StepRequest, StepResult
+from fedjob_client._scripts.process import ScriptError, ScriptProcesses
+from fedjob_client._watched import reads_of
+from fedjob_client.errors import Cancelled, DataError, SettingsError, TrainerError, _MisuseError, one_line
+from fedjob_client.randomness import mark_private
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Stateful, TrainConfig, Update
+from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._runtime.system import IS_UNIX
+from fedjob_protocol._user_code.scripts import find_script
+from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.training import TrainingConfig
+
+FIRST_NOTE_SECONDS: Final = 60.0
+"""A start or an evaluation logs its stack after this time, and again whenever the time has doubled."""
+STARTUP_SHARE: Final = 0.8
+"""The script's share of ``startupDeadlineSeconds``. Its stack has to reach the status before the pod is removed."""
+CANNOT_EVALUATE: Final = "the script cannot evaluate; pass evaluate= to script.rounds, or set spec.evaluation.modes: []"
+
+_log = logging.getLogger(__name__)
+
+
+def script_file(reference: str, trainer_path: str | None) -> Path:
+    """Return the file of a script; raise `TrainerError` if there is none."""
+    file = find_script(reference, trainer_path)
+    if file is None:
+        where = trainer_path or "the import path"
+        raise TrainerError(f"trainer {reference}: there is no such file (looked in {where}); correct the path")
+    return file
+
+
+def check_syntax(reference: str, trainer_path: str | None) -> None:
+    """Raise `TrainerError` unless a script is valid Python, without running it."""
+    try:
+        compile(script_file(reference, trainer_path).read_bytes(), reference, "exec")
+    except (OSError, SyntaxError, ValueError) as error:
+        raise TrainerError(f"trainer {reference}: {one_line(error)}") from None
+
+
+def check_script_job(config: ClientConfig) -> None:
+    """Refuse what a script cannot do. The operator does too, but a site's privacy must not depend on it."""
+    problems = {
+        "it needs Linux or macOS; on Windows, use WSL 2": not IS_UNIX,
+        "it has one client in each process; set clientsPerPod: 1": (config.hosts or 1) > 1,
+        "it cannot serve predictions; load the result of `fedjob model pull` in your code": config.role is Role.SERVER,
+        "it trains only one model; remove training.localBaseline": config.baseline,
+        "it runs its own loop; remove training.vectorize": config.training and config.training.vectorize,
+        "its gradients cannot be clipped; use the privacy unit Client, or a TorchTrainer": differential(
+            config.privacy, PrivacyUnit.RECORD
+        ),
+    }
+    for problem, applies in problems.items():
+        if applies:
+            raise SettingsError(f"trainer {config.trainer} is a script, so {problem}")
+
+
+class ScriptTrainer(Stateful):
+    """Starts a script, and waits until it has reached its loop.
+
+    It has no ``num_examples``. That is first known after a training, and announcing it from then on would give the
+    job another limit of weights after a restart.
+
+    Args:
+        config: The job, with the data as this client reads them.
+        find_file: Returns the script for each start, and raises if its code has changed.
+        context: The client.
+    """
+
+    def __init__(self, config: ClientConfig, find_file: Callable[[], Path], context: ClientContext) -> None:
+        self._config = config
+        self._find_file = find_file
+        self._context = context
+        self._ranks = config.torchrun_processes or 1
+        self._kept: dict[str, list[bytes]] = {}
+        """For each object of ``keep``, its state at each rank."""
+        self.num_test_examples: int | None = None
+        self._start()
+        if config.role is Role.EVALUATOR and not self.ready.can_evaluate:
+            self.processes.close()
+            raise _MisuseError(CANNOT_EVALUATE)
+
+    def init(self, seed: int) -> Params:  # noqa: ARG002 - the script has started with the job's seed
+        """Return the model as the script has passed it to its loop."""
+        return self._initial(None)
+
+    def convert_state_dict(self, saved: Params) -> Params:
+        """Return the tensors of the job's model, selected from the file that ``model.initFrom`` names."""
+        return self._initial(saved)
+
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        """Run the body of the script's loop once."""
+        names = (*TrainingConfig.model_fields, "round", "correction")
+        training = {name: object.__getattribute__(config, name) for name in names}  # without counting as read
+        results = self._step(config.round, params, training, self._cancelling(config.check_cancelled))
+        config.check_cancelled()
+        first = results[0]
+        if first.num_examples and any(result.change.checksum != first.change.checksum for result in results):
+            raise _MisuseError(
+                "the script's processes have different weights after a round, so the work of all but one would be "
+                "lost; train through DistributedDataParallel, or remove torchrunProcesses"
+            )
+        reads_of(config).update(first.training_reads)
+        self._kept = {name: _stored_once([result.kept[name] for result in results]) for name in first.kept}
+        change = first.change
+        return Update(
+            delta=change.delta, num_examples=first.num_examples, metrics=first.metrics, step_sizes=change.step_sizes
+        )
+
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        """Call the script's ``evaluate``."""
+        if not self.ready.can_evaluate:
+            raise _MisuseError(CANNOT_EVALUATE)
+        first, *_ = self._step(config.round, params, None, self._noting("finished its evaluation"))
+        if not first.num_examples:
+            raise DataError("evaluation: there are no held-out examples")
+        self.num_test_examples = first.num_examples
+        return first.metrics
+
+    @override
+    def state_dict(self) -> Mapping[str, Any]:
+        return self._kept
+
+    @override
+    def load_state_dict(self, state: dict[str, Any]) -> None:
+        if tuple(state) != self.ready.kept_names:
+            raise TrainerError(f"it has {list(state)}, but the script keeps {list(self.ready.kept_names)}")
+        if any(len(states) != self._ranks for states in state.values()):
+            raise TrainerError("it was stored with another torchrunProcesses")
+        self._kept = state
+
+    @property
+    def backend(self) -> str:
+        """The device of the script's model: ``cpu`` or ``gpu``."""
+        return "gpu" if self.observed.is_on_gpu else "cpu"
+
+    @property
+    def device_problem(self) -> str:
+        """The reason, if `backend` is the CPU."""
+        if cuda_available():
+            return "the script leaves its model on the CPU; move it to script.context().device"
+        return "the script finds no GPU with a driver"
+
+    def describe_tensors(self) -> ModelDescription | None:
+        """Describe the job's model."""
+        return self.ready.model.description
+
+    def tensor_fates(self) -> dict[str, str]:
+        """Return for each tensor whether it is shared, tied, local, constant or unread."""
+        return self.ready.model.fates
+
+    @property
+    def _fedjob_learned_tensors(self) -> Sequence[str]:
+        return self.ready.model.learned
+
+    def _fedjob_only_reads_params(self, _method: str) -> bool:
+        return True
+
+    def _start(self) -> None:
+        config = self._config
+        file = self._find_file()
+        launch = Launch(
+            context=replace(self._context, data=config.data, shared_data=None, process_checks=None),
+            clients=config.clients or config.index + 1,
+            folders=tuple(filter(None, (config.trainer_path or "").split(os.pathsep))),
+            client_pid=os.getpid(),
+            ranks=config.torchrun_processes,
+        )
+        began = time.monotonic()
+        self.processes = ScriptProcesses([str(file), *config.args], launch)
+        weakref.finalize(self, self.processes.close)
+        limit_seconds = STARTUP_SHARE * (config.startup_seconds or math.inf)
+        self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds))[0]
+        self._startup_seconds = time.monotonic() - began
+        self._note(self.ready.observed)
+
+    def _initial(self, saved: Params | None) -> Params:
+        answers: list[Params] = self._ask([Initialize(saved=saved)] * self._ranks, lambda: None)
+        return answers[0]
+
+    def _step(
+        self, number: int, params: Params, training: dict[str, Any] | None, watch: Callable[[], None]
+    ) -> list[StepResult]:
+        order = self._context.column_order
+        columns = order.wanted if order else ()
+        request = partial(StepRequest, round=number, params=params, training=training, columns=columns)
+        kept_by_rank = [{name: states[rank] for name, states in self._kept.items()} for rank in range(self._ranks)]
+        results: list[StepResult] = self._ask([request(kept=kept) for kept in kept_by_rank], watch)
+        self._note(results[0].observed)
+        return results
+
+    def _ask(self, requests: Sequence[object], watch: Callable[[], None]) -> list[Any]:
+        if not self.processes.are_alive:
+            _log.warning("starting the script again, since its process has ended")
+            self.processes.close()
+            self._start()
+        self.processes.send(requests)
+        return self._answers(watch)
+
+    def _answers(self, watch: Callable[[], None]) -> list[Any]:
+        try:
+            return self.processes.answers(watch)
+        except BaseException as error:
+            if isinstance(error, KeyboardInterrupt):  # Ctrl-C reaches only this process
+                _log.warning("interrupting the script%s. It is here:\n%s", *self.processes.stacks())
+            self.processes.close()
+            raise
+
+    def _note(self, observed: Observed) -> None:
+        self.observed = observed
+        reads_of(self._context.data).update(observed.data_reads)
+        if observed.privacy_source:
+            mark_private(observed.privacy_source)
+        if self._context.column_order and observed.columns:
+            self._context.column_order.found = observed.columns
+
+    def _cancelling(self, check_cancelled: Callable[[], None]) -> Callable[[], None]:
+        """Return a watch that gives up a cancelled round.
+
+        A loop cannot be interrupted without ending the script, which loses its caches. So the round may go on for as
+        long as a new start would take.
+        """
+        give_up_at = math.inf
+
+        def watch() -> None:
+            nonlocal give_up_at
+            try:
+                check_cancelled()
+            except Cancelled:
+                give_up_at = min(give_up_at, time.monotonic() + self._startup_seconds)
+                if time.monotonic() >= give_up_at:
+                    raise
+
+        return watch
+
+    def _noting(self, goal: str, limit_seconds: float = math.inf) -> Callable[[], None]:
+        """Return a watch that logs where a slow script is, and raises `TrainerError` at the limit of its start."""
+        began = time.monotonic()
+        next_note_seconds = FIRST_NOTE_SECONDS
+
+        def watch() -> None:
+            nonlocal next_note_seconds
+            seconds = time.monotonic() - began
+            if seconds < min(next_note_seconds, limit_seconds):
+                return
+            next_note_seconds = 2 * seconds
+            place, stack = self.processes.stacks()
+            problem = f"the script has not {goal} after {seconds:.0f} s{place}"
+            if seconds >= limit_seconds:
+                remedy = "if it needs longer, raise spec.startupDeadlineSeconds"
+                raise _MisuseError(f"{problem}; {remedy}") from ScriptError(f"it is here:\n{stack}")
+            _log.info("%s. It is here:\n%s", problem, stack)
+
+        return watch
+
+
+def _stored_once(states: list[bytes]) -> list[bytes]:
+    """Let ranks share an equal state, such as their optimizer's. Pickle writes one object only once."""
+    return [states[0] if state == states[0] else state for state in states]

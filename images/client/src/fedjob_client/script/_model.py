@@ -1,0 +1,94 @@
+"""The interface between a session and the script's model, and its form for a dict of NumPy arrays."""
+
+import zlib
+from collections.abc import Callable, Iterator, MutableMapping
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any, Protocol, TypeAlias
+
+import numpy as np
+
+from fedjob_client._scripts.messages import Change, ModelFacts
+from fedjob_client._watched import WatchedConfig
+from fedjob_client.errors import TrainerError, _MisuseError
+from fedjob_client.trainer import Params, check_shapes
+
+Finish: TypeAlias = Callable[[], Change]
+"""Checks a training that has had examples, and returns its effect."""
+
+
+class ScriptModel(Protocol):
+    """The first argument of ``script.rounds``. The methods raise `ClientError`."""
+
+    def facts(self) -> ModelFacts:
+        """Describe the model."""
+
+    def is_on_gpu(self) -> bool:
+        """Return whether any of its weights are on a GPU."""
+
+    def initial(self, saved: Params | None) -> Params:
+        """Return the job's tensors from a saved model, or else as they were before the first round."""
+
+    def training(self, params: Params, config: WatchedConfig) -> AbstractContextManager[Finish]:
+        """Load the job's model for a block that trains it."""
+
+    def evaluating(self, params: Params) -> AbstractContextManager[None]:
+        """Load the job's model for a block that measures it."""
+
+
+class ArrayModel:
+    """A `ScriptModel` for a dict of arrays. A script may change them in place, or replace them in the dict."""
+
+    def __init__(self, arrays: MutableMapping[str, Any]) -> None:
+        self._arrays = arrays
+        self._first = {name: array.copy() for name, array in self._current().items()}
+
+    def facts(self) -> ModelFacts:
+        """Describe the model."""
+        return ModelFacts()
+
+    def is_on_gpu(self) -> bool:
+        """Return false."""
+        return False
+
+    def initial(self, saved: Params | None) -> Params:
+        """Return the initial model."""
+        return self._first if saved is None else saved
+
+    @contextmanager
+    def training(self, params: Params, config: WatchedConfig) -> Iterator[Finish]:
+        """Load the job's model for a training."""
+
+        def finish() -> Change:
+            if not config.has_told_mu and config.proximal_mu:
+                raise _MisuseError("strategy is FedProx; add epoch.config.proximal_mu * (w - w_start) to each gradient")
+            trained = self._current()
+            check_shapes(trained, params, "the script has changed the arrays of its model")
+            delta = {name: np.asarray(trained[name] - params[name], order="C") for name in params}
+            return Change(delta=delta, checksum=hash(tuple(zlib.crc32(array.data) for array in delta.values())))
+
+        self._load(params)
+        yield finish
+
+    @contextmanager
+    def evaluating(self, params: Params) -> Iterator[None]:
+        """Load the job's model for an evaluation."""
+        self._load(params)
+        yield
+
+    def _current(self) -> Params:
+        for name, array in self._arrays.items():
+            if not isinstance(array, np.ndarray | np.generic) or array.dtype not in (np.float32, np.float64):
+                raise TrainerError(
+                    f"script.rounds: the model's {name!r} is no NumPy array of float32 or float64; for PyTorch, pass "
+                    "the module itself, or several in a torch.nn.ModuleDict"
+                )
+        return {name: np.asarray(array) for name, array in self._arrays.items()}
+
+    def _load(self, params: Params) -> None:
+        check_shapes(params, self._current(), "the job's model does not fit the script's")
+        for name, values in params.items():
+            array = self._arrays[name]
+            if isinstance(array, np.ndarray) and array.flags.writeable and array.dtype == values.dtype:
+                array[...] = values  # the script may have other names for it
+            else:
+                self._arrays[name] = values.copy()

@@ -1,0 +1,214 @@
+"""A script's PyTorch module as the job's model, under the rules of `TorchTrainer`.
+
+Each tensor has a *fate*: shared with the job, local to the client, or constant. Unlike with `TorchTrainer`, a shared
+tensor with several names is in the job's model once; its further names are *aliases*.
+"""
+
+import sys
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Final
+
+import torch
+
+from fedjob_client._scripts.messages import Change, Launch, ModelFacts
+from fedjob_client._watched import WatchedConfig
+from fedjob_client.errors import ArchitectureError, TrainerError, _MisuseError
+from fedjob_client.script._model import Finish
+from fedjob_client.script._placement import fix_order_of_sums
+from fedjob_client.torch import _state_dict as state_dict
+from fedjob_client.torch import _tensor_roles as roles
+from fedjob_client.torch._determinism import reproducible
+from fedjob_client.torch._device import choose_device
+from fedjob_client.torch._difference import TensorSnapshot
+from fedjob_client.torch._frozen import has_personal_output, sketch_of
+from fedjob_client.torch._proximal import each_step
+from fedjob_client.torch._tensors import _borrowed, _set_modes, fingerprint, stored_view, tensors_of, to_array
+from fedjob_client.trainer import Params, check_shapes
+from fedjob_protocol.config import Device
+
+_WRAPPED: Final = {
+    "DistributedDataParallel": "module",
+    "DataParallel": "module",
+    "OptimizedModule": "_orig_mod",
+    "AbstractGradSampleModule": "_module",
+    "DifferentiallyPrivateDistributedDataParallel": "module",
+}
+"""The wrappers of PyTorch and Opacus, each with its attribute for the module. By name, since their imports are slow."""
+_SHARDED: Final = frozenset({"FullyShardedDataParallel", "DTensor", "DeepSpeedEngine"})
+_SCRIPT_WORDS: Final = {
+    "in make_model": "before script.rounds",
+    "make_model has": "the script has",
+    "in the trainer's also_shared": "in also_shared of script.rounds",
+    "in the trainer": "in script.rounds",
+    ", and keep a wrapper of the module in another variable than self.model": "",
+    "self.model": "the model",
+    "in fit": "in the loop",
+}
+"""The places that remedies name in a `TorchTrainer`, and their counterparts in a script."""
+
+
+@contextmanager
+def _in_script_words() -> Iterator[None]:
+    try:
+        yield
+    except (TrainerError, ArchitectureError) as error:
+        message = str(error)
+        for ours, theirs in _SCRIPT_WORDS.items():
+            message = message.replace(ours, theirs)
+        error.args = (message,)
+        raise
+
+
+class ModuleModel:
+    """A `ScriptModel` for a module. The arguments are those of ``script.rounds``."""
+
+    def __init__(
+        self, module: Any, keep: Sequence[Any], shared: str | None, also_shared: Sequence[str], launch: Launch
+    ) -> None:
+        module = _unwrapped(module)
+        _check_whole(module)
+        _warn_of_lost_schedule(keep)
+        self._module = module
+        self._launch = launch
+        self._shared = shared or ("trainable" if _has_adapter(module) else "all")
+        exclude = launch.context.model.exclude
+        with _in_script_words():
+            self._entries = roles.assign(module, shared=self._shared, also_shared=also_shared, exclude=exclude)
+        self._aliases = roles.aliases_of(module, self._entries)
+        self._constants = roles.constants_of(module, self._entries)
+        self._first = {} if launch.rank else {name: to_array(value) for name, value in self._tensors().items()}
+        self._optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
+        self._modules = [module, *(item for item in keep if isinstance(item, torch.nn.Module))]
+        self._first_modes = {layer: layer.training for item in self._modules for layer in item.modules()}
+        if launch.context.device is Device.GPU and not self.is_on_gpu():
+            choose_device(Device.GPU)  # raises if the script has fallen back to the CPU for lack of one
+        if (launch.ranks or 1) > 2:
+            fix_order_of_sums()
+
+    def facts(self) -> ModelFacts:
+        """Describe the model. A site leaves out its constant tensors, since they may hold its data."""
+        module = self._module
+        entries = self._entries
+        is_partial = self._shared == "trainable"
+        with_constants = not self._launch.context.is_member
+        description = state_dict.describe(module, entries, is_partial=is_partial, with_constants=with_constants)
+        return ModelFacts(
+            description=description.model_copy(update={"aliases": self._aliases or None}),
+            fates={entry.name: "tied" if entry.name in self._aliases else entry.fate.value for entry in entries},
+            learned=tuple(entry.name for entry in entries if entry.is_trained and not entry.is_buffer),
+            frozen=sketch_of(module, entries) if is_partial else None,
+            has_personal_output=has_personal_output(module, entries),
+        )
+
+    def is_on_gpu(self) -> bool:
+        """Return whether any parameter is on a GPU."""
+        return any(item.device.type not in ("cpu", "meta") for item in self._module.parameters())
+
+    def initial(self, saved: Params | None) -> Params:
+        """Return the initial model."""
+        if saved is None:
+            return self._first
+        with _in_script_words():
+            params = state_dict.converted(self._module, self._entries, saved)
+        return {name: array for name, array in params.items() if name not in self._aliases}
+
+    @contextmanager
+    def training(self, params: Params, config: WatchedConfig) -> Iterator[Finish]:
+        """Load the job's model, and let the script's optimizers add FedProx's term or Scaffold's correction."""
+        tensors = self._load(params)
+        start = TensorSnapshot(tensors, params)
+        shared_names = {entry.name for entry in self._entries if entry.fate is roles.Fate.SHARED}
+        shared = {name: value for name, value in tensors.items() if name in shared_names}
+        needs_term = bool(config.proximal_mu)
+
+        def finish() -> Change:
+            if needs_term and not term.was_added:
+                raise _MisuseError("strategy is FedProx, but no optimizer of torch.optim stepped the model; use one")
+            with _in_script_words():
+                self._check_tensors()
+                self._drop_gradients()  # frees memory for the difference
+                delta, _ = start.changes(self._tensors())
+                step_sizes = term.corrected.sizes() if term.corrected else None
+            return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum())
+
+        with reproducible(), each_step(config, self._module.parameters(), shared) as term:
+            # The hooks add these. A script that would add them too must not see them.
+            object.__setattr__(config, "proximal_mu", 0.0)
+            object.__setattr__(config, "correction", None)
+            yield finish
+
+    @contextmanager
+    def evaluating(self, params: Params) -> Iterator[None]:
+        """Load the job's model, in evaluation mode and without gradients."""
+        self._load(params)
+        self._module.eval()
+        with reproducible(), torch.no_grad():
+            yield
+
+    def _tensors(self) -> dict[str, Any]:
+        """Return the shared and local tensors, by their names in the job."""
+        tensors = tensors_of(self._module)
+        sent = (entry for entry in self._entries if entry.is_trained and entry.name not in self._aliases)
+        return {entry.name: tensors[entry.key] for entry in sent}
+
+    def _load(self, params: Params) -> dict[str, Any]:
+        """Begin a step as a new process would: in the first modes, and without gradients. Return `_tensors`."""
+        torch.backends.cudnn.benchmark = False  # it chooses kernels by their timing, so differently in each process
+        for item in self._modules:
+            _set_modes(item, self._first_modes)
+        self._drop_gradients()
+        tensors = self._tensors()
+        shapes = {name: stored_view(value) for name, value in tensors.items()}
+        check_shapes(params, shapes, "the job's model does not fit the script's")
+        with torch.no_grad():
+            for name, value in tensors.items():
+                value.copy_(_borrowed(params[name], value))
+        if extra := {name: value for name, value in tensors.items() if name.endswith("_extra_state")}:
+            self._module.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
+        return tensors
+
+    def _drop_gradients(self) -> None:
+        for item in (*self._modules, *self._optimizers):
+            item.zero_grad(set_to_none=True)
+
+    def _check_tensors(self) -> None:
+        """Raise `TrainerError` if the training has changed something that the job's model would lose."""
+        roles.check_kept(self._module, self._entries, self._constants)
+        if untied := sorted(self._aliases.items() - roles.aliases_of(self._module, self._entries).items()):
+            alias, name = untied[0]
+            raise TrainerError(f"the training has untied {alias} from {name}; do that before script.rounds")
+
+    def _checksum(self) -> int:
+        if self._launch.ranks is None:
+            return 0
+        return hash(tuple(fingerprint(value).checksum for value in self._tensors().values() if value.requires_grad))
+
+
+def _unwrapped(module: Any) -> Any:
+    for kind in type(module).__mro__:
+        if kind.__name__ in _WRAPPED:
+            return _unwrapped(getattr(module, _WRAPPED[kind.__name__]))
+    return module
+
+
+def _has_adapter(module: Any) -> bool:
+    return "peft" in sys.modules and any(hasattr(layer, "peft_config") for layer in module.modules())
+
+
+def _check_whole(module: Any) -> None:
+    kinds = {type(item).__name__ for item in (*module.modules(), *module.parameters())}
+    if sharded := sorted(kinds & _SHARDED):
+        raise _MisuseError(f"script.rounds cannot load a model into {sharded[0]}; use DistributedDataParallel")
+
+
+def _warn_of_lost_schedule(keep: Sequence[Any]) -> None:
+    """Warn of the one omission that a trial of a few rounds would miss: a schedule that takes effect late."""
+    optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
+    is_scheduled = any("initial_lr" in group for item in optimizers for group in item.param_groups)
+    known = (torch.optim.Optimizer, torch.nn.Module, torch.amp.GradScaler)
+    may_keep_schedule = any(hasattr(item, "state_dict") and not isinstance(item, known) for item in keep)
+    if is_scheduled and not may_keep_schedule:
+        problem = "the optimizer has a learning rate schedule that a restart would begin anew; add it to keep"
+        warnings.warn(problem, stacklevel=1)

@@ -1,0 +1,65 @@
+"""The program that a client starts for its script: ``python -m fedjob_client.script._program FILE ARGUMENTS``.
+
+It runs the file as ``python FILE ARGUMENTS`` would, but with seeded generators, and tells the client if that ends.
+"""
+
+import faulthandler
+import os
+import runpy
+import signal
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+from fedjob_client._library_seeds import make_secret, prepare_libraries
+from fedjob_client.data.dataset import seed_torch
+from fedjob_client.randomness import _after_import, privacy_source, secret_noise, seed_training
+from fedjob_client.script._context import launch
+from fedjob_client.script._link import link
+
+
+def main() -> NoReturn:
+    """Run the script."""
+    # Without all threads: reading the stack of a running one could crash the process.
+    faulthandler.register(signal.SIGUSR2, launch().stack_pipe, all_threads=False)
+    faulthandler.enable(launch().stack_pipe, all_threads=False)
+    link().receive()  # the permission to start
+    process = os.getpid()
+    try:
+        _run_script()
+    except BaseException as error:
+        if os.getpid() != process:  # the end of a process that the script has forked
+            raise
+        link().fail(error)
+
+
+def _run_script() -> NoReturn:
+    del sys.argv[0]
+    file = sys.argv[0]
+    sys.path[:0] = [str(Path(file).parent), *launch().folders]
+    # All clients get the same seed, so that they create the same frozen weights and the same split of common data.
+    seed_training(launch().context.seed)
+    prepare_libraries(launch().context.seed)
+    with _after_import(("torch",), _prepare_torch), secret_noise(lambda _: make_secret()):
+        if "torch" in sys.modules:
+            _prepare_torch()
+        if (listening := launch().store_socket) is not None:
+            from fedjob_client.script._placement import open_store  # noqa: PLC0415 - needs PyTorch
+
+            open_store(listening)
+        runpy.run_path(file, run_name="__main__")
+    sys.exit()
+
+
+def _prepare_torch() -> None:
+    """Set up PyTorch once the script has imported it. Before that, the script may set variables that it reads."""
+    torch = sys.modules["torch"]
+    torch.set_num_threads(launch().context.threads)
+    if privacy_source() is None:
+        seed_torch(launch().context.seed)
+    else:
+        seed_training(launch().context.seed)  # which is secret then
+
+
+if __name__ == "__main__":
+    main()

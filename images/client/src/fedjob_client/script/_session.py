@@ -1,0 +1,163 @@
+"""Answer the client's requests from within the script's loop.
+
+Each ``next`` of the loop sends the finished training, and answers requests until the next training begins. A *step* is
+a training or an evaluation. Each starts from the kept states in its request, so an evaluation leaves no trace in them.
+"""
+
+import os
+import sys
+import traceback
+from collections.abc import Callable, Generator, Iterator, Mapping, MutableMapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, TypeAlias
+
+from fedjob_client._library_seeds import seed_libraries
+from fedjob_client._lifecycle.class_numbers import classes_in, watching_loaders
+from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, StepRequest, StepResult
+from fedjob_client._scripts.stacks import script_frames
+from fedjob_client._watched import WatchedConfig, reads_of
+from fedjob_client.errors import _MisuseError
+from fedjob_client.randomness import privacy_source, secret_noise, seed_training
+from fedjob_client.script._context import launch
+from fedjob_client.script._keep import KeptObjects
+from fedjob_client.script._link import link
+from fedjob_client.script._model import ArrayModel, ScriptModel
+from fedjob_client.script._round import Round, checked_figures
+from fedjob_client.trainer import TrainConfig
+from fedjob_protocol._numerics.seeds import evaluation_seed
+
+Evaluate: TypeAlias = Callable[[], object]
+
+
+def job_rounds(
+    model: Any, keep: Sequence[Any], evaluate: Evaluate | None, shared: str | None, also_shared: Sequence[str]
+) -> Iterator[Round]:
+    """Yield the rounds of a job. The arguments are those of ``script.rounds``."""
+    if os.getppid() != launch().client_pid:
+        raise _MisuseError("script.rounds runs in a process that the script has started; set torchrunProcesses instead")
+    try:
+        _claim_loop()
+        yield from _Session(_model_of(model, keep, shared, also_shared), KeptObjects(keep), evaluate).rounds()
+    except GeneratorExit:  # after a break, but also while an exception leaves the loop
+        link().left_at = script_frames(traceback.extract_stack())
+        raise
+    except BaseException as error:  # noqa: BLE001 - the client reports it
+        link().fail(error)
+
+
+def _claim_loop() -> None:
+    if link().has_loop:
+        raise _MisuseError("the script began a second loop over script.rounds; a job has one model and one loop")
+    link().has_loop = True
+
+
+def _model_of(model: Any, keep: Sequence[Any], shared: str | None, also_shared: Sequence[str]) -> ScriptModel:
+    torch = sys.modules.get("torch")
+    if torch and isinstance(model, torch.nn.Module):
+        from fedjob_client.script._module import ModuleModel  # noqa: PLC0415 - needs PyTorch
+
+        return ModuleModel(model, keep, shared, also_shared, launch())
+    if not isinstance(model, MutableMapping):
+        raise _MisuseError(
+            f"script.rounds got a {type(model).__name__} as the model; pass a torch.nn.Module, several in a "
+            "torch.nn.ModuleDict, or a dict of NumPy arrays"
+        )
+    if shared not in (None, "all") or also_shared:
+        raise _MisuseError("script.rounds shares all arrays of a dict; remove shared and also_shared")
+    return ArrayModel(model)
+
+
+def _seed(seed: int) -> None:
+    """Seed all generators that can be reached; secretly if the script adds noise for privacy."""
+    seed_libraries(None if privacy_source() else seed)
+    seed_training(seed)
+
+
+class _Session:
+    def __init__(self, model: ScriptModel, kept: KeptObjects, evaluate: Evaluate | None) -> None:
+        self._model = model
+        self._kept = kept
+        self._evaluate = evaluate
+        self._client = launch().context
+        self._rank = launch().rank
+
+    def rounds(self) -> Iterator[Round]:
+        ready = Ready(
+            model=self._model.facts(),
+            kept_names=self._kept.names,
+            can_evaluate=self._evaluate is not None,
+            observed=self._observed([]),
+        )
+        link().send(ready)
+        while True:
+            yield from self._answer(link().receive())
+
+    def _answer(self, request: Initialize | StepRequest) -> Iterator[Round]:
+        if isinstance(request, Initialize):
+            link().send({} if self._rank else self._model.initial(request.saved))
+            return
+        link().round = request.round
+        if self._client.column_order:
+            self._client.column_order.adopt(request.columns)
+        self._kept.restore(request.kept)  # before the model is loaded, since a kept module may share tensors with it
+        request.kept.clear()  # frees their memory
+        if request.training is None:
+            result = self._evaluation(request)
+        else:
+            result = yield from self._training(request, TrainConfig.model_construct(**request.training))
+        link().send(result)
+
+    def _training(self, request: StepRequest, given: TrainConfig) -> Generator[Round, None, StepResult]:
+        config = WatchedConfig.of(given, set())
+        epoch = Round(request.round - 1, config)
+        with (
+            self._model.training(request.params, config) as finish,
+            secret_noise(partial(object.__setattr__, config, "seed")),
+            watching_loaders("__iter__") as datasets,
+        ):
+            _seed(given.seed + self._rank)
+            yield epoch
+            figures = epoch._figures  # noqa: SLF001 - not for scripts
+            if figures is None and not self._rank:
+                raise _MisuseError(
+                    f"the script did not report in round {request.round}; call .report(num_examples=...) on the "
+                    "loop's variable in every pass, also before a continue"
+                )
+            num_examples, metrics = figures or (0, {})
+            change = finish() if figures is None or num_examples else Change()
+        return StepResult(
+            num_examples=num_examples,
+            metrics=metrics,
+            observed=self._observed(datasets),
+            change=replace(change, delta={}) if self._rank else change,
+            kept=self._kept.capture(),
+            training_reads=frozenset(reads_of(config)),
+        )
+
+    def _evaluation(self, request: StepRequest) -> StepResult:
+        assert self._evaluate is not None  # the client has checked it
+        seed = evaluation_seed(seed=self._client.seed, round_number=request.round, index=self._client.index)
+        with self._model.evaluating(request.params), watching_loaders("__iter__") as datasets:
+            _seed(seed + self._rank)
+            result = self._evaluate()
+        if self._rank:
+            result = {"num_examples": 0}
+        if not isinstance(result, Mapping) or "num_examples" not in result:
+            raise _MisuseError(
+                f"evaluate returned a {type(result).__name__} without num_examples; return a dict such as "
+                '{"accuracy": accuracy, "num_examples": len(held_out)}'
+            )
+        values = dict(result)
+        num_examples, metrics = checked_figures(values.pop("num_examples"), values)
+        return StepResult(num_examples=num_examples, metrics=metrics, observed=self._observed(datasets))
+
+    def _observed(self, datasets: Sequence[Any]) -> Observed:
+        order = self._client.column_order
+        return Observed(
+            is_on_gpu=self._model.is_on_gpu(),
+            privacy_source=privacy_source(),
+            data_reads=frozenset(reads_of(self._client.data)),
+            columns=order.found if order else None,
+            numberings=[[numbering for _, numbering in classes_in(dataset)] for dataset in datasets],
+        )

@@ -1,0 +1,107 @@
+"""Whole jobs, and `fedjob try`, with a script whose model is a dict of arrays."""
+
+import numpy as np
+import psutil
+import pytest
+
+from fedjob_protocol._numerics.seeds import training_seed
+from tests.support.runs import Folder, assert_gone, fedjob, live_run
+from tests.support.script_clients import ARRAY_SCRIPT, edited, script_job
+
+HANGS_ONCE = """if (me.index, epoch) == (0, 1) and not os.path.exists("hanging"):
+        import ctypes
+        os.symlink(str(os.getpid()), "pid")
+        ctypes.PyDLL(None).system(b"touch hanging; sleep 600")"""
+"""It holds the interpreter's lock, and has a child."""
+
+
+def run(file, name="run"):
+    done = fedjob("run", file, "--dir", name, cwd=file.parent)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return Folder(file.parent / name)
+
+
+def assert_is_plain_fedavg(folder, clients):
+    weights = np.random.RandomState(0).normal(size=3)
+    data = [np.random.default_rng(index).normal(size=(10 + 5 * index, 3)) for index in range(clients)]
+    velocities = np.zeros((clients, 3))
+    for number in (1, 2, 3):
+        for index, x in enumerate(data):
+            generator = np.random.RandomState(training_seed(seed=0, round_number=number, index=index) % 2**32)
+            rows = x[generator.permutation(len(x))[:8]]
+            velocities[index] = 0.5 * velocities[index] + rows.T @ rows @ (weights - 1) / 8
+        weights = weights - 0.2 * np.average(velocities, axis=0, weights=[len(x) for x in data])
+    done = fedjob("model", "pull", folder.path, "--output", "model.npz", cwd=folder.path.parent)
+    assert done.returncode == 0, done.stderr
+    with np.load(folder.path.parent / "model.npz") as model:
+        np.testing.assert_allclose(model["w"], weights, atol=1e-6)
+
+
+@pytest.mark.parametrize("victim", ["client", pytest.param("script", marks=pytest.mark.slow)])
+def test_masks_evaluations_and_a_kill_leave_the_model_of_plain_fedavg(tmp_path, victim):
+    expected = run(script_job(tmp_path, ARRAY_SCRIPT, {"replicas": 3}), "plain")
+    assert_is_plain_fedavg(expected, 3)
+    assert expected.log("client-1").count("the script starts") == 1
+
+    spec = {"privacy": {"secureAggregation": {}}, "evaluation": {"modes": ["Clients", "Evaluator"]}}
+    file = script_job(tmp_path, edited(within=HANGS_ONCE), {"replicas": 3}, **spec)
+    with live_run(file, tmp_path / "killed") as live:
+        live.wait_until((tmp_path / "hanging").exists, "the script hangs")
+        script = psutil.Process(int((tmp_path / "pid").readlink().name))
+        family = script.parent().children(recursive=True)
+        (script if victim == "script" else script.parent()).kill()
+        assert_gone(family)
+        assert live.finish() == 0, live.output
+    assert live.folder.digests() == expected.digests()
+    assert "clients/loss" in live.output
+
+
+@pytest.mark.slow
+def test_an_exception_reaches_the_status_and_the_log(tmp_path):
+    done = fedjob("run", script_job(tmp_path, edited(within="1 / 0")), "--dir", "run", cwd=tmp_path)
+    folder = Folder(tmp_path / "run")
+    assert done.returncode == 1
+    assert "ZeroDivisionError: division by zero (train.py, line 21)" in folder.status().model_dump_json()
+    assert "    1 / 0" in folder.log("client-0")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("where", "line"), [("before", 16), ("within", 21)])
+def test_a_hang_reaches_the_status_and_the_log(tmp_path, where, line):
+    spec = {"roundPolicy": {"deadlineSeconds": 10, "maxAttempts": 1, "onQuorumLoss": "Fail"}}
+    file = script_job(tmp_path, edited(**{where: "time.sleep(600)"}), startupDeadlineSeconds=30, **spec)
+    done = fedjob("run", file, "--dir", "run", cwd=tmp_path)
+    folder = Folder(tmp_path / "run")
+    assert done.returncode == 1
+    assert f"(train.py, line {line})" in folder.status().model_dump_json()
+    assert "    time.sleep(600)" in folder.log("client-0")
+
+
+@pytest.mark.slow
+def test_a_round_that_misses_its_deadline_counts_in_the_next_attempt(tmp_path):
+    file = script_job(tmp_path, edited(within="time.sleep(7 * (epoch == 1))"), roundPolicy={"deadlineSeconds": 5})
+    assert_is_plain_fedavg(run(file), 1)
+
+
+@pytest.mark.slow
+def test_settings_without_effect_are_named(tmp_path):
+    text = edited(before="x = x.repeat(1 + 50 * me.index, 0)", within="epoch.config.epochs")
+    folder = run(script_job(tmp_path, text, {"replicas": 2}, training={"epochs": 2, "learningRate": 0.5}))
+    warnings = " ".join(warning.message for warning in folder.status().warnings)
+    assert "did not read training.learningRate in" in warnings
+    assert "maxWeightRatio has no effect with a script" in warnings
+
+
+@pytest.mark.parametrize(
+    ("changes", "code", "told"),
+    [
+        ({}, 0, "restart: the new process gives the same updates"),
+        pytest.param({"before": "keep = []"}, 1, "a restart would change the model", marks=pytest.mark.slow),
+        pytest.param({"within": "model['w'] += os.getpid()"}, 0, "warning: each process", marks=pytest.mark.slow),
+        pytest.param({"within": "1 / 0"}, 1, "fedjob: ZeroDivisionError", marks=pytest.mark.slow),
+    ],
+)
+def test_try_restarts_the_script(tmp_path, changes, code, told):
+    done = fedjob("try", script_job(tmp_path, edited(**changes)), cwd=tmp_path)
+    assert told in done.stdout + done.stderr
+    assert done.returncode == code
