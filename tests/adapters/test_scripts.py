@@ -82,7 +82,7 @@ def succeed(*arguments, cwd):
 def test_a_job_equals_plain_fedavg_and_sends_tied_tensors_once(tmp_path, monkeypatch):
     file = script_job(tmp_path, SCRIPT, {"replicas": 2}, evaluation={"modes": ["Clients"]})
     succeed("run", file, "--dir", "run", cwd=tmp_path)
-    succeed("model", "pull", "run", "--output", "model.pt", cwd=tmp_path)
+    succeed("model", "pull", "run", "--format", "pt", "--file", "model.pt", cwd=tmp_path)
     pulled = torch.load(tmp_path / "model.pt")
     assert pulled["0.weight"].data_ptr() == pulled["3.weight"].data_ptr()
 
@@ -143,9 +143,11 @@ def test_frozen_weights_and_classes_are_compared_and_must_not_change(start, capf
 @slow
 def test_an_adapter_is_pulled_as_peft_loads_it(tmp_path, monkeypatch):
     peft = pytest.importorskip("peft")
-    before = "import peft; model[1] = nn.ReLU(); model = peft.get_peft_model(model, peft.LoraConfig(target_modules=['4']))"
+    before = (
+        "import peft; model[1] = nn.ReLU(); model = peft.get_peft_model(model, peft.LoraConfig(target_modules=['4']))"
+    )
     succeed("run", script_job(tmp_path, edited(SCRIPT, before=before)), "--dir", "run", cwd=tmp_path)
-    succeed("model", "pull", "run", "--output", "adapter/adapter_model.safetensors", cwd=tmp_path)
+    succeed("model", "pull", "run", "--file", "adapter/adapter_model.safetensors", cwd=tmp_path)
     base = imported(tmp_path, monkeypatch)["model"].unload()
     adapter = peft.get_peft_model_state_dict(peft.PeftModel.from_pretrained(base, tmp_path / "adapter"))
     assert adapter["base_model.model.4.lora_B.weight"].any()
@@ -194,7 +196,7 @@ def test_a_killed_job_with_two_processes_gives_the_model_of_torchrun(tmp_path):
         client.kill()
         assert_gone(family)
         assert live.finish() == 0, live.output
-    succeed("model", "pull", "run", "--output", "model.pt", cwd=tmp_path)
+    succeed("model", "pull", "run", "--format", "pt", "--file", "model.pt", cwd=tmp_path)
 
     torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--local-addr=127.0.0.1"]
     command = [*torchrun, "--nproc-per-node=2", "train.py"]

@@ -116,7 +116,8 @@ def test_a_hang_before_the_loop_is_shown_even_if_it_holds_the_interpreters_lock(
 
 
 @pytest.mark.parametrize(
-    ("code", "told"), [("raise KeyError('Mrs Smith')", "KeyError"), ("sys.exit('Mrs Smith')", "the script exited in round 1")]
+    ("code", "told"),
+    [("raise KeyError('Mrs Smith')", "KeyError"), ("sys.exit('Mrs Smith')", "the script exited in round 1")],
 )
 def test_a_site_tells_nothing_that_could_quote_its_data(start, code, told):
     client = start(edited(within=code))

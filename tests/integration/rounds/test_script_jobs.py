@@ -31,7 +31,7 @@ def assert_is_plain_fedavg(folder, clients):
             rows = x[generator.permutation(len(x))[:8]]
             velocities[index] = 0.5 * velocities[index] + rows.T @ rows @ (weights - 1) / 8
         weights = weights - 0.2 * np.average(velocities, axis=0, weights=[len(x) for x in data])
-    done = fedjob("model", "pull", folder.path, "--output", "model.npz", cwd=folder.path.parent)
+    done = fedjob("model", "pull", folder.path, "--format", "npz", "--file", "model.npz", cwd=folder.path.parent)
     assert done.returncode == 0, done.stderr
     with np.load(folder.path.parent / "model.npz") as model:
         np.testing.assert_allclose(model["w"], weights, atol=1e-6)

@@ -8,15 +8,17 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob._errors import UsageError
+from fedjob._errors import ResultError, UsageError
 from fedjob._local.locations import Location, location, written
 from fedjob._results.models import restored
-from fedjob_protocol._numerics.state_dict import as_floats
+from fedjob_protocol._numerics.state_dict import as_floats, with_aliases
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._numerics.tensors import encode
 
 WEIGHTS: Final = "adapter_model.safetensors"
 CONFIG: Final = "adapter_config.json"
+MAX_COPIES: Final = 128
+"""PEFT's file has a tied tensor once for each name. A client lists the names, and must not exhaust the memory."""
 IMPORTING: Final = ("auto_mapping", "megatron_config", "megatron_core")
 """Settings that make PEFT import a module. They are dropped, or a client could choose code that the user runs."""
 
@@ -28,12 +30,15 @@ def is_adapter_file(path: Location, description: ModelDescription) -> bool:
 
 
 def adapter_bytes(checkpoint: bytes, arrays: Mapping[str, Any], description: ModelDescription) -> bytes:
-    """Return the checkpoint, with the adapter's frozen tensors if it has any."""
+    """Return the checkpoint, with the adapter's frozen and tied tensors if it has any."""
     constants = restored(arrays={}, description=description, with_constants=True)
-    if not constants:
+    if not constants and not description.aliases:
         return checkpoint
     frozen = {name: as_floats(array) for name, array in constants.items()}
-    return encode({**frozen, **arrays})
+    trained = with_aliases(arrays, description.aliases)
+    if sum(array.nbytes for array in trained.values()) > MAX_COPIES * len(checkpoint):
+        raise ResultError(f"the adapter's tied tensors have more than {MAX_COPIES} names; use --format pt")
+    return encode({**frozen, **trained})
 
 
 def write_config(path: Location, description: ModelDescription, *, force: bool) -> None:

@@ -20,7 +20,7 @@ from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.steps.stopping import better_model, resulting_model
 from fedjob_protocol._codes.errors import Refusal
-from fedjob_protocol._numerics.state_dict import as_type, unpacked
+from fedjob_protocol._numerics.state_dict import as_type, unpacked, with_aliases
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._numerics.tensors import Header, read_header, sha256_of
 from fedjob_protocol._storage.durable import DEFAULT_MODE, replacing
@@ -87,10 +87,12 @@ def read_model(source: ResultSource, job: FederatedJob, number: int, digest: str
 
 
 def restored(arrays: Mapping[str, Any], description: ModelDescription, *, with_constants: bool) -> dict[str, Any]:
-    """Return tensors in the types of the trainer's module."""
+    """Return tensors in the types of the trainer's module. ``with_constants`` also gives tied ones all names."""
     try:
-        constants = unpacked(description.constants) if with_constants else {}
-        return constants | {name: as_type(array, description.dtypes.get(name)) for name, array in arrays.items()}
+        typed = {name: as_type(array, description.dtypes.get(name)) for name, array in arrays.items()}
+        if not with_constants:
+            return typed
+        return unpacked(description.constants) | with_aliases(typed, description.aliases)
     except ValueError as error:
         raise ResultError(f"the model's description in round 0 is wrong: {error}; use --format safetensors") from error
 
@@ -118,5 +120,7 @@ def import_torch() -> Any:
 
 
 def as_tensors(arrays: Mapping[str, Any]) -> dict[str, Any]:
-    """Return copies of arrays as PyTorch's tensors."""
-    return {name: import_torch().from_numpy(np.array(array)) for name, array in arrays.items()}
+    """Return copies of arrays as PyTorch's tensors. An array with several names stays one tensor."""
+    distinct = {id(array): array for array in arrays.values()}
+    tensors = {key: import_torch().from_numpy(np.array(array)) for key, array in distinct.items()}
+    return {name: tensors[id(array)] for name, array in arrays.items()}
