@@ -1,4 +1,4 @@
-"""The twin of ``torch.cuda``: importing this module adds the device, and makes the module ``torch.second``."""
+"""The twin of ``torch.cuda``: importing this module adds the device, and makes the module ``torch.emulated``."""
 
 import ctypes
 import os
@@ -77,6 +77,10 @@ def max_memory_allocated(card=None):
 
 
 max_memory_reserved = max_memory_allocated
+
+
+def mem_get_info(card=None):
+    return 16 << 30, 16 << 30
 
 
 def empty_cache():

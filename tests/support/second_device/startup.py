@@ -1,6 +1,6 @@
 """Prepare a process of ``tests/device``, before it imports PyTorch or fedjob's client.
 
-With the emulated device, the client's code gets ``second`` for each name and text ``cuda`` while it is imported. So its
+With the emulated device, the client's code gets ``emulated`` for each name and text ``cuda`` while it is imported. So its
 real branches for GPUs run, and it needs no switch for tests. With any device, each process notes where its backward
 passes run, so that a test need not believe a job's own report.
 """
@@ -13,7 +13,7 @@ from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import CodeType
 
-NAME = "second"
+NAME = "emulated"
 LIBRARIES_VARIABLE = "SECOND_DEVICE_LIBRARIES"
 """The folder of the compiled device. Without it, PyTorch and fedjob stay as they are."""
 WITNESS_VARIABLE = "SECOND_DEVICE_WITNESS"

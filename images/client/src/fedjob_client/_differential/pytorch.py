@@ -35,6 +35,8 @@ from fedjob_client.trainer import Array, Metrics, Params, TrainConfig, Update
 
 MAX_VALUES: Final = 1 << 24
 """Values of the gradients that are in memory at a time, unless one example has more."""
+FREE_BYTES_PER_VALUE: Final = 128
+"""A GPU takes more values if it has this much free memory for each. One needs up to 24 bytes, with its copies."""
 MAX_ROWS: Final = 256
 
 _log = logging.getLogger(__name__)
@@ -63,6 +65,7 @@ class Examples:
         self._batch_size = batch_size
         self.parameters = trainable(trainer)
         self.size = sum(item.numel() for item in self.parameters)
+        self._rows_at_once = _rows_at_once(trainer.device, self.size)
         self.has_failures = False
         self.loader: Any = None
         self._denominators = self._method.denominators.setdefault(
@@ -101,19 +104,20 @@ class Examples:
 
     def clipped_sum(self, rows: Array, limit: float) -> Array:
         """Return the sum of some examples' gradients, each clipped to ``limit``, followed by that of their weights."""
-        total = np.zeros(self.size + len(self._method.guesses))
-        rows_at_once = min(max(MAX_VALUES // self.size, 1), MAX_ROWS)
-        for begin in range(0, len(rows), rows_at_once):
-            for values, weights in self._usable(rows[begin : begin + rows_at_once].tolist()):
+        # The gradients stay on their device. The mechanism's bound on rounding needs float64, but no fixed order.
+        gradient_sum = self.parameters[0].new_zeros(self.size, dtype=torch.float64)
+        weight_sum = np.zeros(len(self._method.guesses))
+        for begin in range(0, len(rows), self._rows_at_once):
+            for values, weights in self._usable(rows[begin : begin + self._rows_at_once].tolist()):
                 encoded = self._denominators.encoded(weights.cpu().double().numpy())
                 squares = (torch.linalg.vector_norm(values, dim=1).cpu().numpy() / self._scale) ** 2
                 # The weights use up a part of the squared limit, and the gradient is clipped to the rest.
                 share_left = 1 - (encoded**2).sum(axis=1)
                 factors = clipping_factors(squares / share_left, limit) / self._scale
                 values.nan_to_num_(nan=0.0, posinf=0.0, neginf=0.0)  # their factor is 0, but 0 times NaN is NaN
-                total[: self.size] += (values.new_tensor(factors) @ values).cpu().numpy()
-                total[self.size :] += limit * encoded.sum(axis=0)
-        return total
+                gradient_sum += values.new_tensor(factors) @ values
+                weight_sum += limit * encoded.sum(axis=0)
+        return np.concatenate([gradient_sum.cpu().numpy(), weight_sum])
 
     def noisy_gradients(self, begin: Callable[[int], Mechanism]) -> Iterator[Array]:
         """Charge a training to the privacy budget by calling ``begin``, and yield the gradient of each step."""
@@ -175,6 +179,15 @@ class Examples:
             yield gradients
         else:
             self.has_failures = True
+
+
+def _rows_at_once(device: Any, size: int) -> int:
+    """Return the number of examples whose gradients, of ``size`` values each, are computed together."""
+    values = MAX_VALUES
+    if device.type == "cuda":
+        free_bytes, _ = torch.cuda.mem_get_info(device)
+        values = max(values, free_bytes // FREE_BYTES_PER_VALUE)
+    return min(max(values // max(size, 1), 1), MAX_ROWS)
 
 
 def fixed_tensors(model: Any) -> dict[str, Fingerprint]:
