@@ -299,6 +299,8 @@ class Notice(StrEnum):
 
     SECRET_NOISE = "SecretNoise"  # noqa: S105 - not a password
     """The client's random numbers do not follow from the job's seed."""
+    NOT_DETERMINISTIC = "NotDeterministic"
+    """A repetition of its training may give other bits."""
     ROUNDED = "Rounded"
     """Rounding loses a real part of its update."""
     TENSORS_MISSING = "TensorsMissing"

@@ -56,6 +56,8 @@ class TrainingSettings(Message):
     """With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default: in the model's type."""
     gradient_accumulation: Annotated[int, Whole(1, 100_000)] | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: number of batches whose gradients are accumulated for one step. Default 1."""
+    max_grad_norm: Annotated[Number, Field(gt=0, le=1_000_000)] | None = Field(default=None, exclude_if=is_absent)
+    """With PyTorch: clip the gradient of each step to this Euclidean norm, more than 0. Default: no clipping."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
     """Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits."""
     local_baseline: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)

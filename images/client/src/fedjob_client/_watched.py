@@ -17,7 +17,7 @@ ALL_FIELDS: Final = "__dict__"
 """Copying, dumping and pickling read this attribute. The copy is not watched, so all fields then count as read."""
 TRAINING_FIELDS: Final = (
     *("proximal_mu", "epochs", "batch_size", "learning_rate", "optimizer"),
-    *("mixed_precision", "gradient_accumulation", "local_steps"),
+    *("mixed_precision", "gradient_accumulation", "max_grad_norm", "local_steps"),
 )
 FLOWER_MU: Final = frozenset({"proximal-mu", "proximal_mu"})
 """Keys of ``training.parameters`` by which a Flower app gets FedProx's mu."""

@@ -1,4 +1,4 @@
-"""Refuse ``mixedPrecision`` and ``gradientAccumulation`` in a job that would ignore them.
+"""Refuse ``mixedPrecision``, ``gradientAccumulation`` and ``maxGradNorm`` in a job that would ignore them.
 
 Only the training loop of a `TorchTrainer` follows these settings. The check runs before a job is accepted. A custom
 trainer passes it, and the job warns later if the trainer has not read them.
@@ -14,7 +14,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
 
 def torch_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield a problem for each of the two settings that is set, but would have no effect."""
+    """Yield a problem for each of these settings that is set, but would have no effect."""
     cause = _why_ignored(spec)
     if cause is None:
         return
@@ -22,6 +22,8 @@ def torch_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield Problem("spec.training.mixedPrecision", f"{cause}; remove it")
     if spec.training.gradient_accumulation:
         yield Problem("spec.training.gradientAccumulation", f"{cause}; remove it")
+    if spec.training.max_grad_norm:
+        yield Problem("spec.training.maxGradNorm", f"{cause}; remove it")
 
 
 def _why_ignored(spec: FederatedJobSpec) -> str | None:

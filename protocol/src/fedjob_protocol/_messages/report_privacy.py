@@ -27,6 +27,7 @@ TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
         "data_fingerprint",
         "unread",  # the names of settings that the trainer has ignored
         Notice.DATA_CHANGED,
+        Notice.NOT_DETERMINISTIC,
         Notice.SECRET_NOISE,
         Notice.STATE_NOT_STORABLE,
     }

@@ -107,6 +107,8 @@ def _base_sentences(tuning: FineTuning, parameters: PretrainedParameters, *, has
     if parameters.lora:
         head = " and the classification head" if has_classes else ""
         yield f"LoRA adapters of rank {parameters.lora.rank}{head} were trained; the base's weights stayed frozen."
+        if parameters.lora.base_type:
+            yield f"The base was kept in {parameters.lora.base_type}."
     elif tuning.settings.get("frozenEmbeddings"):
         yield "All of its weights were trained, except for the embeddings of the tokens."
     else:

@@ -21,7 +21,7 @@ from fedjob_protocol._messages.group_data import united_parameters
 from fedjob_protocol._registry.builtin import MODELS, PretrainedParameters
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import DataOverride
-from fedjob_protocol.training import OPTIMIZERS, AdamParameters
+from fedjob_protocol.training import OPTIMIZERS, AdamParameters, Precision
 from fedjob_protocol.wire import Message
 from fedjob_workloads._finetuning.base_storage import with_room_for_base
 
@@ -42,7 +42,8 @@ class FineTuningRules(WorkloadRules):
 
     @override
     def setting_problems(self, spec: FederatedJobSpec, /) -> Iterable[Problem]:
-        return dict.fromkeys(_label_problems(spec))  # without the duplicates from groups that share spec.data
+        yield from dict.fromkeys(_label_problems(spec))  # without the duplicates from groups that share spec.data
+        yield from _precision_problems(spec)
 
     @override
     def client_pod(self, pod_spec: Document, /) -> Document:
@@ -81,6 +82,20 @@ def _named_data_sets(spec: FederatedJobSpec) -> dict[str, str | None]:
     if spec.evaluation.data and spec.client_groups[0].trainer is None:  # the evaluator has the first group's trainer
         names["spec.evaluation.data"] = spec.evaluation.data.name
     return names
+
+
+def _precision_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield a problem if the training's precision does not fit a base of 16 bits."""
+    lora = spec.model.parameters.get("lora")
+    base_type = lora.get("baseType", lora.get("base_type")) if isinstance(lora, Mapping) else None
+    precision = spec.training.mixed_precision
+    path = "spec.training.mixedPrecision"
+    if base_type == Precision.FLOAT16 and precision is not Precision.FLOAT16:
+        yield Problem(
+            path, "with lora.baseType Float16, small gradients vanish without a scaled loss; set it to Float16"
+        )
+    elif base_type == Precision.BFLOAT16 and precision is Precision.FLOAT16:
+        yield Problem(path, "is Float16, but the model computes in its lora.baseType BFloat16; remove it")
 
 
 def _label_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

@@ -36,7 +36,15 @@ _XGBOOST_NAMES: Final = {
     "early_stopping_rounds": "spec.stop.patienceRounds",
 }
 _RULED_ELSEWHERE: Final = frozenset(
-    {"gradient_accumulation", "local_baseline", "local_steps", "mixed_precision", "update_type", "vectorize"}
+    {
+        "gradient_accumulation",
+        "local_baseline",
+        "local_steps",
+        "max_grad_norm",
+        "mixed_precision",
+        "update_type",
+        "vectorize",
+    }
 )
 """The fields of ``spec.training`` that the engine's rules refuse already."""
 

@@ -17,7 +17,6 @@ from itertools import product
 from typing import Any, Final
 
 import torch
-from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.data import default_collate
 from typing_extensions import override
 
@@ -27,6 +26,7 @@ from fedjob_client._differential.gradients import Objective, Reduction, layout, 
 from fedjob_client._differential.synthetic import RANGES, Filler, with_other_targets
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError
+from fedjob_client.torch._internals import TorchDispatchMode
 from fedjob_client.torch._tensors import Fingerprint, fingerprint
 from fedjob_client.torch._trainer import TorchTrainer, on_device
 

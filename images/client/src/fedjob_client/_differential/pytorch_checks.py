@@ -13,7 +13,6 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import torch
-from torch.nn.modules.batchnorm import _BatchNorm
 
 from fedjob_client._differential.comparison import GradientCheck, Method, MismatchError, relative_error
 from fedjob_client._differential.errors import UnsupportedError
@@ -26,6 +25,7 @@ from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import ClientError, TrainerError, one_line
 from fedjob_client.randomness import mark_private, seed_training
 from fedjob_client.torch._device import choose_device, without_tf32
+from fedjob_client.torch._internals import BatchNorm, Feature, require
 from fedjob_client.torch._scratch import isolated
 from fedjob_client.torch._tensors import Fingerprint, fingerprint, tensors_of
 from fedjob_client.torch._trainer import TorchTrainer, reproducible
@@ -42,8 +42,9 @@ _log = logging.getLogger(__name__)
 
 def check_module(trainer: TorchTrainer) -> None:
     """Refuse layers that mix examples or remember them."""
+    require(Feature.PRIVACY)
     for name, layer in trainer.model.named_modules(prefix="model"):
-        if isinstance(layer, _BatchNorm):
+        if isinstance(layer, BatchNorm):
             raise refusal(trainer, f"{name} is a BatchNorm, which mixes the examples; use GroupNorm or LayerNorm")
         if isinstance(layer, torch.nn.Embedding | torch.nn.EmbeddingBag) and layer.max_norm is not None:
             raise refusal(trainer, f"{name} has max_norm, which changes the rows that examples use; remove it")

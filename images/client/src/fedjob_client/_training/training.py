@@ -24,6 +24,7 @@ from typing import Any, Final, Literal
 import numpy as np
 from threadpoolctl import threadpool_info
 
+from fedjob_client import _nondeterminism
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._gpu import named
 from fedjob_client._sgd import needs_sgd
@@ -287,6 +288,8 @@ def notices_of(
     notices = []
     if is_secret:
         notices.append(Notice.SECRET_NOISE)
+    if _nondeterminism.causes():
+        notices.append(Notice.NOT_DETERMINISTIC)
     if is_rounded:
         notices.append(Notice.ROUNDED)
     if is_zero:

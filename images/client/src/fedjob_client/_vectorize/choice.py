@@ -55,6 +55,9 @@ def _dense_group(trainer: BuiltinTrainer, params: Params, config: TrainConfig) -
 
 
 def _torch_group(trainer: Any, params: Params, config: TrainConfig) -> Group:
+    from fedjob_client.torch._internals import Feature, require  # noqa: PLC0415 - imports PyTorch
+
+    require(Feature.VECTORIZE)  # before the import, which needs some of the names
     from fedjob_client._vectorize.torch.group import TorchGroup  # noqa: PLC0415 - imports PyTorch
 
     return TorchGroup(trainer, params, config)

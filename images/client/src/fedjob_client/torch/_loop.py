@@ -17,6 +17,7 @@ import torch
 
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import _single_rows
+from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._stepper import Stepper
 
 
@@ -116,17 +117,6 @@ def _in_double(value: Any) -> Any:
     if not isinstance(value, torch.Tensor):
         return float(value)
     return value.item() if value.is_cpu and value.is_floating_point() else value.detach().double().reshape(())
-
-
-def on_device(device: Any, batch: Any) -> Any:
-    """Move a batch to a device: a tensor, or tensors in a tuple, list or dict."""
-    if isinstance(batch, torch.Tensor):
-        return batch.to(device)
-    if isinstance(batch, Mapping):
-        return {name: on_device(device, item) for name, item in batch.items()}
-    if isinstance(batch, tuple | list):
-        return [on_device(device, item) for item in batch]
-    return batch
 
 
 def _backup(batch: Any) -> Any:

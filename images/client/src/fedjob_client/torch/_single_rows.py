@@ -10,7 +10,8 @@ from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 import torch
-from torch.nn.modules.batchnorm import _BatchNorm
+
+from fedjob_client.torch._internals import BatchNorm
 
 SINGLE_VALUE: Final = "Expected more than 1 value per channel"
 """Start of PyTorch's error."""
@@ -46,4 +47,4 @@ def is_refused(model: Any, row: Any) -> bool:
 
 def batch_norms(model: Any) -> list[Any]:
     """Return the layers of a module that normalise over a batch."""
-    return [layer for layer in model.modules() if isinstance(layer, _BatchNorm)]
+    return [layer for layer in model.modules() if isinstance(layer, BatchNorm)]

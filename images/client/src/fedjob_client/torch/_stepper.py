@@ -1,4 +1,4 @@
-"""Turn the losses of batches into optimizer steps, with mixed precision and gradient accumulation.
+"""Turn the losses of batches into optimizer steps, with mixed precision, gradient accumulation and clipping.
 
 For each batch, the default loop of `TorchTrainer` enters `Stepper.batch`, and then calls `Stepper.backward`.
 Accumulated batches are weighted by their examples: batches of 32 and 8 give the gradient of one batch of 40. With
@@ -19,12 +19,19 @@ FIRST_SCALE: Final = 1024.0
 """The loss scale at the start of each round. PyTorch's default would overflow at the start of most rounds."""
 SMALLEST_SCALE: Final = 2.0**-24
 """The smallest number of 16 bits. Gradients that still overflow do so at any scale."""
-_TYPES: Final = {Precision.BFLOAT16: torch.bfloat16, Precision.FLOAT16: torch.float16}
+TYPES: Final = {Precision.BFLOAT16: torch.bfloat16, Precision.FLOAT16: torch.float16}
 
 
 def in_precision(device: Any, precision: Precision | None) -> AbstractContextManager[Any]:
     """Return the context for a forward pass and its loss."""
-    return torch.autocast(device.type, _TYPES[precision]) if precision else nullcontext()
+    return torch.autocast(device.type, TYPES[precision]) if precision else nullcontext()
+
+
+def check_precision(device: Any, precision: Precision | None, setting: str) -> None:
+    """Raise `SettingsError`, which names a setting, if a GPU could only emulate a type, as a T4 does with BFloat16."""
+    needs_support = precision is Precision.BFLOAT16 and device.type == "cuda"
+    if needs_support and not torch.cuda.is_bf16_supported(including_emulation=False):
+        raise SettingsError(f"{setting}: this GPU has no BFloat16; use Float16")
 
 
 class Stepper:
@@ -40,6 +47,7 @@ class Stepper:
         self._device = device
         self._precision = config.mixed_precision
         self._batches_per_step = config.gradient_accumulation or 1
+        self._max_norm = config.max_grad_norm
         self._steps = 0
         self._max_steps = config.local_steps
         self._sizes: list[int] = []
@@ -49,10 +57,9 @@ class Stepper:
         self.has_overflowed = False
         """True if the last step was not taken. Its batches have to come again, for the lower scale of Float16."""
         self._scaler: Any = None
-        if self._precision is Precision.BFLOAT16 and device.type == "cuda" and not torch.cuda.is_bf16_supported():
-            raise SettingsError("training.mixedPrecision: this GPU has no BFloat16; use Float16")
+        check_precision(device, self._precision, "training.mixedPrecision")
         if self._precision is Precision.FLOAT16:
-            if any(item.dtype in _TYPES.values() for item in parameters):
+            if any(item.dtype in TYPES.values() for item in parameters):
                 remedy = "keep them in float32, or use BFloat16"
                 raise SettingsError(f"training.mixedPrecision: Float16 cannot train parameters of 16 bits; {remedy}")
             self._scaler = torch.amp.GradScaler(device.type, init_scale=FIRST_SCALE)
@@ -115,9 +122,21 @@ class Stepper:
         self._sizes.clear()
         if self._scaler:
             self._unscale()
-        if not self.has_overflowed:
-            self._steps += 1
-            self.optimizer.step()
+        if self.has_overflowed:
+            return
+        if self._max_norm:
+            self._clip(self._max_norm)
+        self._steps += 1
+        self.optimizer.step()
+
+    def _clip(self, max_norm: float) -> None:
+        """Clip like ``clip_grad_norm_``, which takes no sparse gradients. The terms of algorithms come later."""
+        # Only the optimizer's parameters count: the gradients of others are neither cleared nor unscaled.
+        groups = getattr(self.optimizer, "param_groups", [{"params": self._parameters}])
+        stepped = [item for group in groups for item in group["params"] if item.grad is not None]
+        values = [item.grad.coalesce().values() if item.grad.is_sparse else item.grad for item in stepped]
+        norm = torch.nn.utils.get_total_norm(values)
+        torch.nn.utils.clip_grads_with_norm_(stepped, max_norm, norm)
 
     def _unscale(self) -> None:
         """Divide the gradients by the scale, and halve that if any of them is not finite."""

@@ -12,8 +12,9 @@ from weakref import WeakKeyDictionary
 
 import torch
 from torch.overrides import TorchFunctionMode
-from torch.utils._python_dispatch import TorchDispatchMode
 from typing_extensions import override
+
+from fedjob_client.torch._internals import TorchDispatchMode
 
 TO_PYTHON: Final = frozenset(
     {"item", "tolist", "numpy", "equal", "allclose", "is_nonzero", "_local_scalar_dense", "data_ptr"}

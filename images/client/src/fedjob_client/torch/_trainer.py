@@ -28,15 +28,16 @@ from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as fates
+from fedjob_client.torch._batches import on_device as on_device  # noqa: PLC0414 - released here
 from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._counting import default_count, with_checked_counts
 from fedjob_client.torch._determinism import reproducible as reproducible  # noqa: PLC0414 - released here
 from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
 from fedjob_client.torch._difference import TensorSnapshot
+from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
-from fedjob_client.torch._loop import on_device as on_device  # noqa: PLC0414 - released here
 from fedjob_client.torch._pictures import Pictures
 from fedjob_client.torch._placement import chooses_gpus, gpus_with_memory, usable_gpus
 from fedjob_client.torch._proximal import check_term, each_step
@@ -103,6 +104,7 @@ class TorchTrainer:
     state."""
 
     def __init__(self, context: ClientContext) -> None:
+        require(Feature.TRAINER)
         self.context = context
         self.device, self.device_problem = context.once(
             ("device", context.device), lambda: choose_device(context.device, self.__slot)

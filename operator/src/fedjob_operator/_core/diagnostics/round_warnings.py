@@ -28,6 +28,7 @@ SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
     "optimizer": ("training.optimizer", "config.optimizer"),
     "mixed_precision": ("training.mixedPrecision", "config.mixed_precision"),
     "gradient_accumulation": ("training.gradientAccumulation", "config.gradient_accumulation"),
+    "max_grad_norm": ("training.maxGradNorm", "config.max_grad_norm"),
 }
 """For each name in `TrainingReport.unread`: the setting in a manifest, and how a trainer gets it."""
 SCHEDULE: Final = {"learning_rate": ("training.learningRateSchedule", "config.learning_rate in every round")}

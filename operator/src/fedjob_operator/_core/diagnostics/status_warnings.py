@@ -32,6 +32,8 @@ MAX_NAMED: Final = 3
 MESSAGES: Final[Mapping[Notice, str]] = {
     Notice.SECRET_NOISE: "a privacy library is in use at {}; its random numbers come from the operating system, "
     "so the digest is not reproducible",
+    Notice.NOT_DETERMINISTIC: "PyTorch does not compute deterministically at {}, so a restart or a second run may give "
+    "another digest; if you need the same one, replace the operations or settings that the client's log names",
     Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors or channels; steps "
     "and means are rounded to multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these "
     "values to about 1",

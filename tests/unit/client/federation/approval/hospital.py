@@ -53,6 +53,7 @@ OTHER_VALUES = {
     **dict.fromkeys(["path", "trainer_path", "model_file"], "elsewhere"),
     **dict.fromkeys(["max_train_samples", "max_test_samples", "epochs", "hosts", "gradient_accumulation"], 2),
     "local_steps": 2,
+    "max_grad_norm": 2,
     "mixed_precision": "BFloat16",
     "update_type": "Int8",
     "local_baseline": True,

@@ -73,7 +73,8 @@ class Classifier(PretrainedTrainer, ABC):
     @override
     def forward(self, batch: Any) -> tuple[Any, Any]:
         inputs = {name: value for name, value in batch.items() if name != "labels"}
-        return self.model(**inputs).logits, batch.get("labels")
+        with self._in_base_type():
+            return self.model(**inputs).logits, batch.get("labels")
 
     def _fedjob_held_out_labels(self) -> Array:
         """Return the classes of the held-out examples, for the comparison with a model that the site trains alone."""

@@ -47,7 +47,9 @@ class LanguageModelTrainer(TextTrainer):
     def _try_out(self) -> None:
         # Two texts that differ only in their last token: a decoder gives both the same outputs before it.
         ids = torch.tensor([[1, 2, 3], [1, 2, 4]], device=self.device)
-        first, second = self.model(input_ids=ids, attention_mask=torch.ones_like(ids)).logits[:, :2]
+        with self._in_base_type():  # one text at a time, since 16 bits may round two rows of a batch far apart
+            outputs = [self.model(input_ids=text, attention_mask=torch.ones_like(text)) for text in ids.split(1)]
+        first, second = (output.logits[0, :2] for output in outputs)
         if not torch.allclose(first, second, rtol=1e-3, atol=1e-3):  # transformers loads BERT as such a model too
             raise SettingsError(
                 f"base {self.base.base}: sees the tokens that it is to predict, as an encoder does; choose a decoder, "
@@ -89,7 +91,8 @@ class LanguageModelTrainer(TextTrainer):
     @override
     def forward(self, batch: Any) -> tuple[Any, Any]:
         """Return the logits of the learned tokens as ``(tokens, vocabulary)``, and these tokens."""
-        output = self.model(input_ids=batch["input_ids"], attention_mask=batch["attention_mask"], use_cache=False)
+        with self._in_base_type():
+            output = self.model(input_ids=batch["input_ids"], attention_mask=batch["attention_mask"], use_cache=False)
         targets = batch["labels"][:, 1:]
         is_learned = targets != IGNORED
         return output.logits[:, :-1][is_learned], targets[is_learned]
@@ -127,7 +130,7 @@ class LanguageModelTrainer(TextTrainer):
     @override
     def predict(self, params: Params, inputs: Iterable[Any]) -> Array:
         """Return the greedy continuation of each text, and the answer to each prompt or chat."""
-        with gpu_errors("predicting on the GPU"), torch.no_grad():
+        with gpu_errors("predicting on the GPU"), torch.no_grad(), self._in_base_type():
             self.load(params)
             self.model.eval()
             return np.array([self._continuation(prompt_ids(self.processor, item)) for item in inputs], dtype=object)

@@ -47,6 +47,16 @@ def with_adapters(model: Any, settings: LoraParameters, new_layers: Sequence[str
         raise SettingsError(f"model.parameters.lora.targets: {problem}; list other ones") from error
 
 
+def widen_trained_tensors(model: Any) -> None:
+    """Convert to float32 all that a training changes, since small steps would vanish in 16 bits."""
+    for parameter in model.parameters():
+        if parameter.requires_grad:
+            parameter.data = parameter.data.float()
+    for layer in model.modules():
+        if getattr(layer, "track_running_stats", False):  # its weights need the type of its statistics
+            layer.float()
+
+
 def _adaptable_layers(model: Any, new_layers: Sequence[str]) -> dict[str, Any]:
     """Return the pretrained layers that can have an adapter, by name."""
     new_prefixes = tuple(f"{name}." for name in new_layers)

@@ -10,7 +10,7 @@ import copy
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any, ClassVar, Final, Literal
 
@@ -19,12 +19,13 @@ import transformers
 from typing_extensions import override
 
 from fedjob_client.errors import ClientError, SettingsError, one_line
+from fedjob_client.torch._stepper import TYPES, check_precision, in_precision
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
-from fedjob_workloads._finetuning.trainers.lora import with_adapters
+from fedjob_workloads._finetuning.trainers.lora import widen_trained_tensors, with_adapters
 
 SplitName = Literal["train", "test"]
 NO_REMOTE_CODE: Final = {"trust_remote_code": False, "local_files_only": True}
@@ -54,6 +55,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self.base = base
         self.base_digest = base.digest
         self._lora = settings.lora
+        self._base_type = settings.lora.base_type if settings.lora else None
         self._check_data()
         os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # it would use all cores, not only this client's
         os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
@@ -101,6 +103,10 @@ class PretrainedTrainer(TorchTrainer, ABC):
         """Return the positions of the examples that can be used."""
         return range(len(getattr(self.data, split)))
 
+    def _in_base_type(self) -> AbstractContextManager[Any]:
+        """Return the context for each call of the module, in which a base of 16 bits fits its layers of 32."""
+        return in_precision(self.device, self._base_type)
+
     @contextmanager
     def _base_folder(self) -> Iterator[Path]:
         """Give the folder of the base, and explain the errors of reading it."""
@@ -117,11 +123,14 @@ class PretrainedTrainer(TorchTrainer, ABC):
 
     @override
     def make_model(self) -> Any:
+        check_precision(self.device, self._base_type, "model.parameters.lora.baseType")
+        # Never the type of the files: small steps would vanish in the 16 bits that many bases are stored in.
+        dtype = TYPES[self._base_type] if self._base_type else torch.float32
         with self._base_folder() as folder:
             model, loading_info = getattr(transformers, self.auto_class).from_pretrained(
                 folder,
                 config=copy.deepcopy(self._config),
-                dtype=torch.float32,  # small steps would vanish in the 16 bits that many bases are stored in
+                dtype=dtype,
                 use_safetensors=True,
                 ignore_mismatched_sizes=True,
                 output_loading_info=True,
@@ -142,6 +151,8 @@ class PretrainedTrainer(TorchTrainer, ABC):
             )
         if self._lora:
             model = with_adapters(model, self._lora, new_layers)
+        if self._base_type:
+            widen_trained_tensors(model)
         return model.eval()
 
     @override
@@ -189,7 +200,12 @@ class PretrainedTrainer(TorchTrainer, ABC):
     def save_pretrained(self, params: Params, folder: Path, class_names: Sequence[str] | None = None) -> None:
         """Write a folder that ``transformers.pipeline`` loads: weights with merged adapters, labels and processor."""
         self.load(params)
-        model = copy.deepcopy(self.model).merge_and_unload() if self._lora else self.model
+        model = self.model
+        if self._lora:
+            model = copy.deepcopy(model)
+            if self._base_type:  # merging in 16 bits would round much of the adapters away
+                model = model.cpu().float()
+            model = model.merge_and_unload()
         if class_names is not None and self.data.num_classes is not None:
             name_classes(model.config, class_names)
         self._prepare_export(model)

@@ -13,6 +13,7 @@ import torch
 from torch.nn.modules.module import register_module_forward_pre_hook
 
 from fedjob_client._vectorize.torch.refusals import refusal
+from fedjob_client.torch._batches import rebuilt
 from fedjob_client.torch._shortcuts import in_whole_batches
 
 GATHERED_BYTES: Final = 1 << 20
@@ -100,10 +101,10 @@ def described(batch: Any, tensors: list[Any]) -> Any:
             raise refusal("a batch has a sparse or nested tensor")
         tensors.append(batch)
         return batch.shape, batch.stride(), batch.dtype, batch.requires_grad
-    if isinstance(batch, list):
-        return tuple([described(item, tensors) for item in batch])
+    if isinstance(batch, list | tuple):
+        return type(batch), tuple([described(item, tensors) for item in batch])
     if isinstance(batch, Mapping):
-        return dict, tuple([(name, described(item, tensors)) for name, item in batch.items()])
+        return type(batch), tuple([(name, described(item, tensors)) for name, item in batch.items()])
     if batch is None or isinstance(batch, str | int | float):
         return repr(batch)
     raise refusal(f"a batch holds a {type(batch).__name__}", "return tensors in tuples, lists or dicts")
@@ -113,6 +114,4 @@ def copied(batch: Any) -> Any:
     """Return a batch with copies of its tensors, since a loader may reuse their memory for the next batch."""
     if isinstance(batch, torch.Tensor):
         return batch.detach().clone().requires_grad_(batch.requires_grad)
-    if isinstance(batch, list):
-        return [copied(item) for item in batch]
-    return {name: copied(item) for name, item in batch.items()} if isinstance(batch, Mapping) else batch
+    return rebuilt(batch, copied) if isinstance(batch, list | tuple | Mapping) else batch

@@ -26,7 +26,8 @@ from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client._vectorize.torch.program import Ref, block_of
 from fedjob_client._vectorize.torch.recording import Library, Recording, generators_restored, step_of
 from fedjob_client._vectorize.torch.replay import Replay
-from fedjob_client.torch._loop import on_device, values_restored
+from fedjob_client.torch._batches import on_device
+from fedjob_client.torch._loop import values_restored
 from fedjob_client.torch._trainer import _NOTHING_TO_SHUFFLE
 
 TRIAL_BATCHES: Final = 4

@@ -2,18 +2,21 @@
 
 ``training.vectorize`` uses this in place of one optimizer for each client. Each tensor of the model is a *block*
 ``(clients, elements)``, known by a number, its *slot*; a client's row is its *lane*. The steps include FedProx's term,
-an algorithm's correction such as Scaffold's, and gradient accumulation.
+an algorithm's correction such as Scaffold's, gradient accumulation and clipping.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 import torch
 
 from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client.trainer import TrainConfig
+
+NORM_EPSILON: Final = 1e-6
+"""``clip_grad_norm_`` adds this to the norm by which it divides."""
 
 
 @dataclass(slots=True)
@@ -54,6 +57,7 @@ class Optimizer:
     def __init__(self, trainer: Any, layout: BlockLayout, config: TrainConfig) -> None:
         self._layout = layout
         self._mu = config.proximal_mu
+        self._max_norm = config.max_grad_norm
         self._name = config.optimizer.name
         self.rate = config.learning_rate
         self.accumulates = (config.gradient_accumulation or 1) > 1
@@ -64,7 +68,7 @@ class Optimizer:
         self._options = trainer.make_optimizer([torch.zeros(1)], config).defaults if has_options else {}
         if self.is_corrected and self._name != "SGD":
             raise needs_sgd(f"{self._name} steps the model", "use torch.optim.SGD (spec.training.optimizer.name: SGD)")
-        self.is_plain = not (has_options or self._mu or self.accumulates or self.is_corrected)
+        self.is_plain = not (has_options or self._mu or self._max_norm or self.accumulates or self.is_corrected)
         """True if a step only subtracts the gradient."""
 
     def start(self, corrections: Sequence[Mapping[int, Any]]) -> StackedState:
@@ -101,6 +105,8 @@ class Optimizer:
     def step(self, stacked: StackedState, gradients: Mapping[int, Any]) -> None:
         """Take one step. The gradients are never changed in place, since several may share their memory."""
         stacked.steps[:] = [steps + 1 for steps in stacked.steps]
+        if self._max_norm and gradients:
+            gradients = _clipped(gradients, self._max_norm)
         # A correction also moves the parameters that have no gradient.
         moved_slots = self._layout.learned if self.is_corrected else gradients
         for slot in moved_slots:
@@ -152,6 +158,14 @@ class Optimizer:
         roots = _column([(1 - beta2**steps) ** 0.5 for steps in stacked.steps], mean)
         sizes = _column([self.rate / (1 - beta1**steps) for steps in stacked.steps], mean)
         stacked.values[slot].addcdiv_(mean * sizes, square.sqrt().div_(roots).add_(self._options["eps"]), value=-1)
+
+
+def _clipped(gradients: Mapping[int, Any], max_norm: float) -> dict[int, Any]:
+    """Scale each client's gradient down to a norm, which is taken over its rows of all blocks."""
+    block_norms = torch.stack([torch.linalg.vector_norm(block, dim=1) for block in gradients.values()], dim=1)
+    norms = torch.linalg.vector_norm(block_norms, dim=1, keepdim=True)
+    factors = (max_norm / (norms + NORM_EPSILON)).clamp(max=1)
+    return {slot: (block * factors).to(block.dtype) for slot, block in gradients.items()}
 
 
 def _column(numbers: Sequence[float], like: Any) -> Any:

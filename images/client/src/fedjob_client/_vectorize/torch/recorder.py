@@ -17,12 +17,12 @@ from typing import Any, Final
 
 import torch
 from torch.overrides import TorchFunctionMode
-from torch.utils._python_dispatch import TorchDispatchMode
 from typing_extensions import override
 
 from fedjob_client._vectorize.torch.program import Call, Draw, Ref, block_of, leaves, span_of, storage_id
 from fedjob_client._vectorize.torch.refusals import refusal
 from fedjob_client.errors import SettingsError
+from fedjob_client.torch._internals import TorchDispatchMode
 from fedjob_protocol._steps.tracebacks import calling_place
 
 aten: Final = torch.ops.aten

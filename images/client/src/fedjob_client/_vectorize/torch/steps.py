@@ -24,8 +24,8 @@ from fedjob_client._vectorize.torch.recording import Library, Recording
 from fedjob_client._vectorize.torch.refusals import check_parameters, refusal
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.randomness import seed_training
+from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._counting import with_checked_counts
-from fedjob_client.torch._loop import on_device
 from fedjob_client.torch._trainer import _NOTHING_TO_SHUFFLE
 from fedjob_client.trainer import TrainConfig
 

@@ -18,7 +18,8 @@ from torch import distributed
 from torch.nn.parallel import DistributedDataParallel
 
 from fedjob_client.errors import SettingsError
-from fedjob_client.torch._loop import Means, on_device
+from fedjob_client.torch._batches import on_device
+from fedjob_client.torch._loop import Means
 from fedjob_client.torch._ranks.mean_loss import CHECKED_BATCHES, check_mean_loss
 
 JOIN_TIMEOUT: Final = timedelta(minutes=2)

@@ -24,6 +24,7 @@ from typing_extensions import override
 from fedjob_client.errors import TrainerError
 from fedjob_client.randomness import privacy_source
 from fedjob_client.torch import _single_rows
+from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._loop import Loop, Means
 from fedjob_client.torch._ranks import group, replica
 from fedjob_client.torch._ranks.messages import Begin, End, EndEpoch, Part
@@ -40,6 +41,7 @@ def on_ranks(trainer: Any, stepper: Stepper, devices: Sequence[Any], config: Tra
     Raises:
         ClientError: The trainer cannot train on several devices, or a rank has failed.
     """
+    require(Feature.RANKS)
     _check(trainer, stepper)
     others = processes()
     ranks = len(devices)

@@ -13,8 +13,8 @@ from typing import Any, Final
 import torch
 
 from fedjob_client.errors import TrainerError
+from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._construction import attributes_restored
-from fedjob_client.torch._loop import on_device
 from fedjob_client.torch._ranks.parts import parts_of, rows_of
 
 CHECKED_BATCHES: Final = 8

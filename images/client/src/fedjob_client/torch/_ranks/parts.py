@@ -4,6 +4,8 @@ For example, 10 rows on 3 ranks give parts of 4, 3 and 3 rows. Each part keeps t
 to the CPU, since it is pickled for another process.
 """
 
+import pickle
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from itertools import accumulate, pairwise
 from typing import Any, Final
@@ -12,6 +14,7 @@ import numpy as np
 import torch
 
 from fedjob_client.errors import TrainerError
+from fedjob_client.torch._batches import rebuilt
 
 _REMEDY: Final = "give each tensor of a batch one row for each example, or remove splits_batches"
 
@@ -73,6 +76,18 @@ def _cut(item: Any, rows: slice) -> Any:
         return (item[rows] if item.ndim else item).to("cpu", copy=True)  # a view would be pickled with all rows
     if _has_rows(item):
         return item[rows]
-    if isinstance(item, Mapping):
-        return {name: _cut(inner, rows) for name, inner in item.items()}
-    return [_cut(inner, rows) for inner in item] if isinstance(item, tuple | list) else item
+    if not isinstance(item, Mapping | tuple | list):
+        return item
+    part = rebuilt(item, lambda inner: _cut(inner, rows))
+    if _has_picklable_class(part):
+        return part
+    return dict(part) if isinstance(part, Mapping) else list(part)
+
+
+def _has_picklable_class(container: Any) -> bool:
+    """Return whether another process can create such a container, which it cannot with a class from a function."""
+    try:
+        pickle.dumps((type(container), container.default_factory if isinstance(container, defaultdict) else None))
+    except (AttributeError, pickle.PicklingError):
+        return False
+    return True

@@ -1,0 +1,161 @@
+"""Check the private names of PyTorch that fedjob relies on, and refuse a version in which one has changed.
+
+The client accepts any new version of PyTorch. If that kept a module's hooks elsewhere, for example, a search for hooks
+would silently find none. So each feature calls `require` first, which tries its names once in a process. Add a *probe*
+here for each new use of a private name, unless that use has a fallback. A probe draws no random numbers.
+"""
+
+import pkgutil
+from collections.abc import Callable, Mapping
+from enum import Enum
+from functools import cache, partial
+from typing import Any, Final
+
+import torch
+
+from fedjob_client.errors import SettingsError
+
+KNOWN_VERSIONS: Final = "2.6 to 2.15"
+
+
+class Feature(Enum):
+    """A part of fedjob that needs private names, by the name under which users know it."""
+
+    TRAINER = "fedjob_client.torch"
+    VECTORIZE = "training.vectorize"
+    PRIVACY = "privacy.differential"
+    RANKS = "splits_batches"
+
+
+@cache
+def require(feature: Feature) -> None:
+    """Raise `SettingsError` unless the private names behave as a feature expects."""
+    for name, probe in _PROBES[feature].items():
+        try:
+            with torch.inference_mode(mode=False):
+                has_passed = probe()
+        except Exception as error:
+            raise _refusal(feature, name) from error
+        if not has_passed:
+            raise _refusal(feature, name)
+
+
+def _refusal(feature: Feature, name: str) -> SettingsError:
+    return SettingsError(
+        f"{feature.value} relies on {name}, which PyTorch {torch.__version__} lacks or has changed; "
+        f"install a version from {KNOWN_VERSIONS}, or upgrade fedjob"
+    )
+
+
+def _private_class(reference: str) -> Any:
+    try:
+        return pkgutil.resolve_name(reference)
+    except (AttributeError, ImportError) as error:
+        raise _refusal(Feature.TRAINER, reference) from error
+
+
+BatchNorm: Final = _private_class("torch.nn.modules.batchnorm:_BatchNorm")
+TorchDispatchMode: Any = _private_class("torch.utils._python_dispatch:TorchDispatchMode")
+
+
+def _zeros(size: int = 1) -> Any:
+    return torch.zeros(size, device="cpu")
+
+
+def _counts_writes() -> bool:
+    tensor = _zeros()
+    before = tensor._version  # noqa: SLF001
+    tensor.detach().zero_()
+    return bool(tensor._version != before)  # noqa: SLF001
+
+
+def _lists_members() -> bool:
+    layer = torch.nn.Module()
+    layer.register_parameter("weight", torch.nn.Parameter(_zeros()))
+    layer.register_buffer("mean", _zeros())
+    layer.register_module("inner", torch.nn.Module())
+    names = [list(vars(layer)[registry]) for registry in ("_parameters", "_buffers", "_modules")]
+    return names == [["weight"], ["mean"], ["inner"]]
+
+
+def _lists_layer_hook(register: str, registry: str) -> bool:
+    layer = torch.nn.Module()
+    getattr(layer, register)(print)
+    return len(vars(layer)[registry]) == 1
+
+
+def _lists_tensor_hook(register: str, registry: str) -> bool:
+    tensor = _zeros().requires_grad_()
+    getattr(tensor, register)(print)
+    return len(getattr(tensor, registry)) == 1
+
+
+def _covers_batch_norms() -> bool:
+    kinds = (torch.nn.BatchNorm1d, torch.nn.BatchNorm2d, torch.nn.BatchNorm3d, torch.nn.SyncBatchNorm)
+    return all(issubclass(kind, BatchNorm) for kind in kinds)
+
+
+def _identifies_storages() -> bool:
+    tensor = _zeros(0)
+    tensors = (tensor, tensor.view(0, 1), _zeros(0))
+    own, of_view, of_other = (item.untyped_storage()._cdata for item in tensors)  # noqa: SLF001
+    return bool(own == of_view != of_other)
+
+
+def _describes_operations() -> bool:
+    schema = torch.ops.aten.add_.Tensor._schema  # noqa: SLF001
+    written = [item.name for item in schema.arguments if item.alias_info and item.alias_info.is_write]
+    return written == ["self"] and len(schema.returns) == 1
+
+
+def _sets_timeouts() -> bool:
+    return any(hasattr(torch.distributed.distributed_c10d, name) for name in ("set_timeout", "_set_pg_timeout"))
+
+
+def _existing(owner: str, *names: str) -> dict[str, Callable[[], bool]]:
+    """Return probes that only look for some attributes of ``module`` or ``module:object``."""
+
+    def exists(name: str) -> bool:
+        return hasattr(pkgutil.resolve_name(owner), name)
+
+    return {f"{owner.replace(':', '.')}.{name}": partial(exists, name) for name in names}
+
+
+_LAYER_HOOKS: Final = {
+    "_forward_hooks": "register_forward_hook",
+    "_forward_pre_hooks": "register_forward_pre_hook",
+    "_backward_hooks": "register_full_backward_hook",
+    "_backward_pre_hooks": "register_full_backward_pre_hook",
+}
+_TENSOR_HOOKS: Final = {
+    "_backward_hooks": "register_hook",
+    "_post_accumulate_grad_hooks": "register_post_accumulate_grad_hook",
+}
+_PROBES: Final[Mapping[Feature, Mapping[str, Callable[[], bool]]]] = {
+    Feature.TRAINER: {
+        "Tensor._version": _counts_writes,
+        "Module._parameters, _buffers and _modules": _lists_members,
+        "_BatchNorm": _covers_batch_norms,
+        **{f"Module.{name}": partial(_lists_layer_hook, method, name) for name, method in _LAYER_HOOKS.items()},
+        **{f"Tensor.{name}": partial(_lists_tensor_hook, method, name) for name, method in _TENSOR_HOOKS.items()},
+        **_existing("torch.nn.utils.parametrizations", "_SpectralNorm"),
+        **_existing("torch:ops.aten", "_local_scalar_dense"),
+    },
+    Feature.VECTORIZE: {
+        "UntypedStorage._cdata": _identifies_storages,
+        "OpOverload._schema": _describes_operations,
+        **_existing("torch", "_foreach_copy_"),
+        **_existing("torch.nn:Module", "_compiled_call_impl"),
+        **_existing("torch.nn.modules.module", *(f"_global{name}" for name in _LAYER_HOOKS)),
+        **_existing("torch.optim.optimizer", "_global_optimizer_pre_hooks", "_global_optimizer_post_hooks"),
+        **_existing("torch:ops.aten", "_to_copy", "_softmax", "_softmax_backward_data"),
+        **_existing("torch:ops.aten", "_log_softmax", "_log_softmax_backward_data"),
+    },
+    Feature.PRIVACY: {"OpOverload._schema": _describes_operations},
+    Feature.RANKS: {
+        "torch.distributed.distributed_c10d.set_timeout": _sets_timeouts,
+        **_existing("torch.distributed:ProcessGroup", "_get_backend"),
+        **_existing("torch.nn.parallel:DistributedDataParallel", "_remove_autograd_hooks"),
+    },
+}
+"""The other features begin with a `TorchTrainer`, so they do not repeat its probes."""
