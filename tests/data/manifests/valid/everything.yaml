@@ -28,6 +28,7 @@ spec:
     parameters: {labelSmoothing: 0.1}
     mixedPrecision: BFloat16
     gradientAccumulation: 2
+    maxGradNorm: 1.5
     updateType: Float16
     localBaseline: false
     vectorize: false
