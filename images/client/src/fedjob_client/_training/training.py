@@ -38,7 +38,7 @@ from fedjob_client._training.rounding import SAMPLE, rounded_away
 from fedjob_client._training.saved_models import in_types_of
 from fedjob_client._training.site import ClientSite, Train
 from fedjob_client._training.site_cache import SiteCache
-from fedjob_client._training.wrappers import inner_trainer, personal_of, table_of
+from fedjob_client._training.wrappers import inner_trainer, personal_of, script_of, table_of
 from fedjob_client._watched import WatchedConfig, unread_training
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import (
@@ -230,6 +230,8 @@ def _train_once(
     progress.steps = config.local_steps
     length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
     settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
+    if script_of(trainer):
+        settings = "one pass of the script's loop"
     _log.info("round %d: training begins: %s", round_number, settings)
     train_config = TrainConfig(
         **dict(config),
