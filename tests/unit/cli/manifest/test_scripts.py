@@ -1,0 +1,186 @@
+"""A script is drafted, checked and packed by reading it. None of these tests runs one."""
+
+import pytest
+
+import fedjob
+from fedjob._cluster.code import packing
+from fedjob._cluster.code.images import Image
+from fedjob._engine.code_changes import warn_of_changes, with_code_digest
+from fedjob._engine.listening import join_command
+from fedjob._engine.packing import choose_packing
+from fedjob._engine.preloading import libraries_of
+from fedjob._local.code import Code
+from fedjob._local.machine import Machine
+from fedjob._manifest.reading import check_document, load_manifest
+from fedjob_operator._validation.rules import local_notes, local_problems, unsupported_on_cluster
+from tests.integration.steering import invoke
+from tests.support.own_code import write_files
+from tests.support.runs import manifest, write_manifest
+from tests.support.script_project import ARGS, FILES, INIT, a_script_project
+
+IMPORT = "from fedjob_client import script\n"
+LOOP = IMPORT + "for epoch in script.rounds(model): epoch.report(num_examples=1)\n"
+FEDERATED = IMPORT + "script.federate(trainer)\n"
+
+
+def a_document(group=None, **spec):
+    groups = [{"name": "clients", "replicas": 3, "trainer": "train.py"} | (group or {})]
+    return manifest("j", rounds=2, model={"name": "net"}, clientGroups=groups, **spec)
+
+
+def a_job(group=None, **spec):
+    return check_document(a_document(group, **spec))
+
+
+@pytest.fixture
+def archive(tmp_path, monkeypatch):
+    monkeypatch.setattr(packing, "default_image", lambda *_, **__: Image.STOCK)
+    return lambda job: packing.archive_for(None, job, Code(tmp_path), is_wanted=False, include=())
+
+
+def test_a_draft_suits_a_laptop_and_a_cluster(tmp_path, archive):
+    done = invoke(*INIT, "--clients", "4", "--secure-aggregation", cwd=a_script_project(tmp_path))
+    assert done.exit_code == 0, done.output
+    job = load_manifest(tmp_path / "job.yaml")
+    (group,) = job.spec.client_groups
+    assert (group.trainer, list(group.args), group.replicas) == ("src/run-walk.py", ARGS, 4)
+    assert job.spec.client_state.persistent
+    assert job.spec.privacy.secure_aggregation
+    assert local_problems(job) == local_notes(job) == unsupported_on_cluster(job.spec) == []
+    assert archive(job).files == list(FILES)
+
+
+@pytest.mark.parametrize(
+    ("source", "evaluates"),
+    [
+        (LOOP, False),
+        (IMPORT + "script.rounds(m, evaluate=None)", False),
+        ("from fedjob_client.script import rounds as passes\npasses(m, evaluate=f)", True),
+        ("import fedjob_client.script as fed\nfed.rounds(m, evaluate=f)", True),
+        ("import engine", True),
+        (FEDERATED + "Trainer(eval_dataset=held_out)", True),
+        (FEDERATED + "Trainer(eval_dataset=held_out if wanted else None)", False),
+        (FEDERATED + "def validation_step(): ...\ntrainer.fit(m, a, b)", True),
+        (FEDERATED + "def validation_step(): ...\ntrainer.fit(m, a)", False),
+    ],
+)
+def test_the_clients_evaluate_only_if_the_script_can(tmp_path, source, evaluates):
+    write_files(tmp_path, {"train.py": source, "engine.py": IMPORT + "script.rounds(m, evaluate=f)", ".gitignore": "*"})
+    assert invoke("init", "--script", "torchrun --nproc_per_node=2 ./train.py", cwd=tmp_path).exit_code == 0
+    spec = load_manifest(tmp_path / "job.yaml").spec
+    assert spec.evaluation.modes == (("Clients",) if evaluates else ())
+    assert spec.client_groups[0].torchrun_processes == 2
+
+
+@pytest.mark.parametrize(
+    ("source", "arguments", "message"),
+    [
+        ("import torch", (), "for epoch in script.rounds("),
+        ("from trl import SFTTrainer\nSFTTrainer().train()", (), "script.federate(trainer)"),
+        ("def (", (), "not valid Python"),
+        (LOOP, ("--script", "absent.py"), "no file absent.py"),
+        (LOOP, ("--script", "bash train.py"), "does not begin with a Python file"),
+        (LOOP, ("--script", "my train.py"), "rename my train.py"),
+        (LOOP, ("jobs/job.yaml",), "outside the manifest's folder"),
+        (LOOP, ("--", "--lr", "1"), "quote arguments"),
+        (LOOP, ("--label", "y"), "--label is not for a script"),
+        (LOOP, ("--clients", "2", "--secure-aggregation"), "have 2 parties"),
+    ],
+)
+def test_a_refused_draft_writes_nothing(tmp_path, source, arguments, message):
+    write_files(tmp_path, {"train.py": source, "my train.py": source, "jobs/notes": ""})
+    done = invoke("init", "--script", "train.py", *arguments, cwd=tmp_path)
+    assert done.exit_code == 2
+    assert message in done.output
+    assert not [*tmp_path.rglob("*.yaml")]
+
+
+def test_validate_reads_the_script_without_running_it(tmp_path):
+    file = write_manifest(tmp_path, a_document())
+    assert "there is no" in invoke("validate", file, cwd=tmp_path).output
+    write_files(tmp_path, {"train.py": "open('ran', 'w')"})
+    done = invoke("validate", file, cwd=tmp_path)
+    assert done.exit_code == 0
+    assert "Add these lines" in done.output
+    assert not (tmp_path / "ran").exists()
+    write_files(tmp_path, {"train.py": "\nreturn"})
+    done = invoke("validate", file, cwd=tmp_path)
+    assert done.exit_code == 2
+    assert "line 2" in done.output
+
+
+@pytest.mark.parametrize(
+    ("spec", "field"),
+    [
+        ({"training": {"localSteps": 2}}, "localSteps"),
+        ({"training": {"mixedPrecision": "BFloat16"}}, "mixedPrecision"),
+        ({"training": {"gradientAccumulation": 2}}, "gradientAccumulation"),
+        ({"training": {"maxGradNorm": 1}}, "maxGradNorm"),
+        ({"training": {"vectorize": True}}, "vectorize"),
+        ({"training": {"localBaseline": True}, "evaluation": {"modes": ["Clients"]}}, "localBaseline"),
+        ({"privacy": {"differential": {"unit": "Record", "noiseMultiplier": 1, "maxEpsilon": 3}}}, "trainer"),
+        ({"strategy": {"name": "own:Asking", "traits": {"hasQueries": True}}}, "trainer"),
+        ({"group": {"args": ["a\0"]}}, "args"),
+        ({"group": {"gpus": 1, "torchrunProcesses": 2}}, "torchrunProcesses"),
+        ({"group": {"replicas": 5000}, "privacy": {"secureAggregation": {}}}, "clientGroups"),
+    ],
+)
+def test_what_a_script_cannot_follow_is_refused_everywhere(spec, field):
+    job = a_job(**spec)
+    (problem,) = local_problems(job)
+    assert problem.path.endswith(field)
+    assert unsupported_on_cluster(job.spec) == [problem]
+
+
+def test_the_clients_of_a_script_share_neither_processes_nor_libraries(tmp_path):
+    write_files(tmp_path, {"train.py": "import torch"})
+    job = a_job({"replicas": 100})
+    assert choose_packing(job.spec, Machine(cores=2, memory_bytes=10**9), own_bytes=10**8, built_in_bytes=1) == {}
+    assert libraries_of(job, str(tmp_path)) == []
+
+
+def test_a_resumed_run_notices_an_edit_beside_the_script(tmp_path):
+    job, code = a_job({"trainer": "src/run-walk.py"}), Code(a_script_project(tmp_path))
+    before = with_code_digest(job, code)
+    write_files(tmp_path, {"src/unused.py": ""})
+    warn_of_changes(before, with_code_digest(job, code))
+    write_files(tmp_path, {"src/stepping.py": ""})
+    with pytest.warns(fedjob.FedjobWarning, match="have changed"):
+        warn_of_changes(before, with_code_digest(job, code))
+
+
+def test_a_framework_gets_the_image_with_pytorch_and_volumes(tmp_path, archive):
+    write_files(tmp_path, {"train.py": "import transformers\n" + FEDERATED})
+    packed = archive(a_job())
+    assert packed.fields["torch"]
+    assert packed.has_state
+
+
+def test_a_missing_script_or_library_is_named_with_a_dockerfile(tmp_path, archive):
+    with pytest.raises(fedjob.UsageError, match=r"train\.py is not in") as caught:
+        archive(a_job())
+    assert "COPY train.py /opt/trainer/train.py" in caught.value.remedy
+    write_files(tmp_path, {"train.py": "if __name__ == '__main__':\n    import nnunetv2\n"})
+    with pytest.raises(fedjob.UsageError, match="imports nnunetv2, which") as caught:
+        archive(a_job())
+    assert "client-torch" in caught.value.remedy
+
+
+def test_data_that_a_script_or_its_arguments_name_stay_here_with_a_warning(tmp_path, archive):
+    write_files(tmp_path, {"train.py": LOOP + "glob('./scans/*.nii')", "scans/1.nii": "", "patients.json": "[]"})
+    with pytest.warns(fedjob.FedjobWarning) as caught:
+        assert archive(a_job({"args": ["--data", "patients.json", ""]})).files == ["train.py"]
+    first, second = (str(warning.message) for warning in caught)
+    assert "names scans/, which is not sent" in first
+    assert "args name patients.json, which is not sent" in second
+
+
+def test_python_takes_the_path_of_a_script(tmp_path):
+    job = fedjob.Job(trainer=tmp_path / "src/run-walk.py", folder=a_script_project(tmp_path), clients=3, rounds=2)
+    assert job.spec.client_groups[0].trainer == "src/run-walk.py"
+    assert job.validate() == []
+
+
+def test_members_are_told_the_whole_command():
+    job = a_job({"replicas": None, "external": {}, "args": ["--lr", "1"]})
+    assert join_command(job, "URL").endswith(" --trainer 'train.py --lr 1'")
