@@ -9,7 +9,7 @@ takes part in secure aggregation. *Released* routes and tasks are those of clien
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sized
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from http import HTTPStatus
@@ -219,7 +219,8 @@ def _step_request(action: actions.StartTask | actions.AskClients) -> _HttpCall:
 
 
 def _is_for_several(body: BaseModel | None) -> bool:
-    return len(getattr(body, "clients", ())) > 1
+    clients = getattr(body, "clients", ())  # a task lists them; a member's configuration has their number, or None
+    return isinstance(clients, Sized) and len(clients) > 1
 
 
 def _long_poll(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:

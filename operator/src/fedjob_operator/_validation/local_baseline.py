@@ -17,6 +17,7 @@ from fedjob_operator._api.resolve import (
     is_secure,
     lacks_sites,
     num_clients,
+    scripts_of,
     traits,
 )
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -45,6 +46,8 @@ def _why_not_trainable(spec: FederatedJobSpec) -> str | None:
     if not traits(spec).trains and not is_built_in_regression:
         cause = f"needs a model that a site can train alone, but {algorithm_title(spec)} trains none at the sites"
         return f"{cause}; remove it"
+    if scripts_of(spec):
+        return "trains a second model, but a script has only one; remove it, and run the script alone to compare"
     if has_flower_app(spec):
         return "does not work with a Flower app, whose own strategy configures each training; remove it"
     return None

@@ -2,6 +2,7 @@
 
 A script runs as a process of its own for each client, and has its own training loop. So it cannot share a process, and
 nothing that changes or replaces the loop of a `TorchTrainer` reaches it. The checks run before a job is accepted.
+`vectorize` and `local_baseline` refuse scripts themselves.
 """
 
 from collections.abc import Iterator
@@ -62,6 +63,3 @@ def _training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         if name in settings:
             remedy = "remove it, and set that in the script or its args"
             yield Problem(f"spec.training.{name}", f"does not reach the training loop of a script; {remedy}")
-    if spec.training.local_baseline:
-        remedy = "remove it, and run the script alone to compare"
-        yield Problem("spec.training.localBaseline", f"trains a second model, but a script has only one; {remedy}")

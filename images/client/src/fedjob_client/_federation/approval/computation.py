@@ -90,6 +90,7 @@ def _training(analysis: JobScope) -> Iterator[str]:
         "trainer": training.parameters,
         "mixedPrecision": training.mixed_precision,
         "gradientAccumulation": training.gradient_accumulation,
+        "maxGradNorm": training.max_grad_norm,
         "updateType": training.update_type,
         "localBaseline": training.local_baseline,
     }
