@@ -1,0 +1,63 @@
+"""Choose the adapter for a library's trainer."""
+
+import sys
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, Literal
+
+from fedjob_client.script._context import context
+from fedjob_client.script._round import Round
+from fedjob_client.script._rounds import rounds
+
+LIGHTNING_PACKAGES: Final = ("lightning.pytorch", "pytorch_lightning")
+
+
+def federate(
+    trainer: Any,
+    *,
+    keep: Sequence[Any] = (),
+    shared: Literal["all", "trainable"] | None = None,
+    also_shared: Sequence[str] = (),
+) -> None:
+    """Make the next ``trainer.train()`` or ``trainer.fit(...)`` train the rounds of the job. Alone, do nothing.
+
+    A round lasts for the manifest's ``training.epochs`` or ``training.localSteps``. Optimizer, schedule and gradient
+    scaler continue across rounds and restarts, and the trainer's validation data evaluate the global model. In a job,
+    ``train`` and ``fit`` do not return.
+
+    Args:
+        trainer: A ``Trainer`` of transformers, TRL or Lightning.
+        keep: Further state that the training changes, as for `rounds`.
+        shared: As for `rounds`.
+        also_shared: As for `rounds`.
+
+    Raises:
+        TypeError: The trainer is of another library.
+    """
+    if not isinstance(keep, list | tuple):
+        raise TypeError(f"keep is a {type(keep).__name__}; pass a list, as in keep=[counters]")
+    client = context()
+    if not client.is_federated:
+        return
+
+    def start(model: Any, state: list[Any], evaluate: Any) -> Iterator[Round]:
+        return rounds(model, keep=[*keep, *state], evaluate=evaluate, shared=shared, also_shared=also_shared)
+
+    if _is_trainer_of("transformers.trainer", trainer):
+        from fedjob_client.script._frameworks import transformers_loop  # noqa: PLC0415 - imports the library
+
+        transformers_loop.attach(trainer, start, client.name)
+        return
+    for package in LIGHTNING_PACKAGES:
+        if _is_trainer_of(package, trainer):
+            from fedjob_client.script._frameworks import lightning_loop  # noqa: PLC0415 - imports PyTorch
+
+            lightning_loop.attach(sys.modules[package], trainer, start, client.name)
+            return
+    raise TypeError(
+        f"script.federate takes a Trainer of transformers, TRL or Lightning, but got a {type(trainer).__name__}; "
+        "for any other training loop, use script.rounds"
+    )
+
+
+def _is_trainer_of(module: str, trainer: Any) -> bool:
+    return module in sys.modules and isinstance(trainer, sys.modules[module].Trainer)

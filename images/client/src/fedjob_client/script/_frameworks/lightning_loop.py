@@ -1,0 +1,218 @@
+"""Federate a ``Trainer`` of Lightning, from the package ``lightning`` or ``pytorch_lightning``.
+
+Lightning has no public way to set its counters or to validate within ``fit``, so the callback reaches into
+``trainer.fit_loop``. `attach` refuses a version that lacks one of these names.
+"""
+
+import math
+import re
+from operator import attrgetter
+from pathlib import PurePosixPath
+from types import ModuleType
+from typing import Any, Final
+
+from torch import Tensor
+from torch.optim import lr_scheduler
+
+from fedjob_client.errors import _MisuseError
+from fedjob_client.script._frameworks import refusals
+from fedjob_client.script._frameworks.loaders import count_examples
+from fedjob_client.script._frameworks.pacer import Pacer, StartRounds, TrainingData
+from fedjob_client.script._frameworks.schedule import Horizon
+
+COUNTERS: Final = (
+    "epoch_progress",
+    "epoch_loop.batch_progress",
+    "epoch_loop.scheduler_progress",
+    "epoch_loop.automatic_optimization.optim_progress",
+    "epoch_loop.manual_optimization.optim_step_progress",
+)
+INTERNALS: Final = (*COUNTERS, "_combined_loader", "_data_fetcher", "epoch_loop.val_loop._combined_loader")
+ENDLESS_SCHEDULES: Final = (
+    lr_scheduler.ConstantLR,
+    lr_scheduler.CosineAnnealingWarmRestarts,
+    lr_scheduler.CyclicLR,
+    lr_scheduler.ExponentialLR,
+    lr_scheduler.MultiStepLR,
+    lr_scheduler.ReduceLROnPlateau,
+    lr_scheduler.StepLR,
+)
+
+
+def attach(library: ModuleType, trainer: Any, start: StartRounds, folder: str) -> None:
+    """Make ``trainer.fit`` train the job's rounds, with its logs in a subfolder."""
+    try:
+        attrgetter(*INTERNALS)(trainer.fit_loop)
+    except AttributeError as error:
+        raise _MisuseError(f"script.federate does not know this Lightning ({error}); install version 2.6") from None
+    refusals.refuse(refusals.of_lightning_strategy(library, trainer))
+    _separate_output(library, trainer, folder)
+    # The script may compute with max_epochs, so the number stays, and the loop ignores it.
+    trainer.fit_loop.__class__ = type("EndlessFitLoop", (type(trainer.fit_loop),), {"done": False})
+    callback = type("FederatedRounds", (_LightningRounds, library.Callback), {})
+    trainer.callbacks.insert(0, callback(library, trainer, start))
+
+
+def _separate_output(library: ModuleType, trainer: Any, folder: str) -> None:
+    """Move the files to a subfolder, since clients that start together would all choose the same ``version_0``."""
+    trainer._default_root_dir = f"{trainer.default_root_dir}/{folder}"  # noqa: SLF001 - it has no setter
+    for logger in trainer.loggers:
+        if isinstance(logger, library.loggers.CSVLogger | library.loggers.TensorBoardLogger):
+            vars(logger).update(_name=str(PurePosixPath(logger.name, folder)), _experiment=None)
+
+
+def _loaders(loop: Any) -> list[Any]:
+    combined = loop._combined_loader  # noqa: SLF001 - the public properties return nested collections
+    return [] if combined is None else list(combined.flattened)
+
+
+def _count_examples(loaders: list[Any], limits: list[float], processes: int, purpose: str) -> int:
+    """Count the examples of some loaders, without the share that a limit on their batches leaves out."""
+    total = 0
+    for loader, limit in zip(loaders, limits, strict=True):
+        examples = count_examples(loader, purpose)
+        if limit < len(loader):
+            batch_size = getattr(loader, "batch_size", None)
+            per_batch = batch_size * processes if batch_size else examples / len(loader)
+            examples = round(limit * per_batch)
+        total += examples
+    return total
+
+
+class _LightningProgress:
+    """The trainer's counters and metrics, and the state that its scaler, callbacks and data module declare."""
+
+    def __init__(self, trainer: Any) -> None:
+        self._trainer = trainer
+        self._parts = [*attrgetter(*COUNTERS)(trainer.fit_loop), trainer.precision_plugin, *trainer.callbacks]
+        if trainer.datamodule is not None:
+            self._parts.append(trainer.datamodule)
+
+    def state_dict(self) -> dict[str, Any]:
+        return {
+            "parts": [part.state_dict() for part in self._parts],
+            "epoch_loop": self._trainer.fit_loop.epoch_loop.on_save_checkpoint(),
+            "metrics": dict(self._trainer.callback_metrics),
+        }
+
+    def load_state_dict(self, state: dict[str, Any]) -> None:
+        for part, own in zip(self._parts, state["parts"], strict=True):
+            if own:
+                part.load_state_dict(own)
+        self._trainer.fit_loop.epoch_loop.on_load_checkpoint(state["epoch_loop"])
+        # ReduceLROnPlateau steps by these, and an evaluation of the global model overwrites them.
+        metrics = self._trainer.callback_metrics
+        metrics.clear()
+        metrics.update(state["metrics"])
+
+
+class _LightningRounds:
+    """The hooks of the callback that waits for the job between epochs."""
+
+    _pacer: Pacer
+    _validation_period: int
+
+    def __init__(self, library: ModuleType, trainer: Any, start: StartRounds) -> None:
+        self._library = library
+        self._trainer = trainer
+        self._start = start
+        self._validation = trainer.fit_loop.epoch_loop.val_loop
+        self._has_begun = False
+
+    def setup(self, trainer: Any, _module: Any, stage: str) -> None:
+        if stage != "fit":
+            return
+        refusals.refuse(refusals.of_lightning(self._library, trainer))
+        # Their checkpoints would hold one client's model.
+        trainer.callbacks = [each for each in trainer.callbacks if each not in trainer.checkpoint_callbacks]
+
+    def on_train_epoch_start(self, trainer: Any, _module: Any) -> None:
+        if trainer.should_stop:
+            raise refusals.stopped()
+        if self._has_begun:
+            trainer.val_check_batch = self._validation_period
+            self._pacer.end_epoch()
+        else:
+            self._pacer = self._join()
+            self._validation_period = trainer.val_check_batch
+            self._has_begun = True
+        self._pacer.begin_epoch(trainer.current_epoch)
+        if trainer.current_epoch == 0:
+            # For this epoch alone, Lightning uses an iterator from before the round's seeds.
+            iter(trainer.fit_loop._data_fetcher)  # noqa: SLF001
+
+    def on_train_batch_start(self, trainer: Any, _module: Any, _batch: Any, index: int) -> None:
+        takes_step = (index + 1) % trainer.accumulate_grad_batches == 0 or trainer.is_last_batch
+        if not takes_step:
+            return
+        self._pacer.begin_step()
+        if self._pacer.steps_left == 0:
+            trainer.fit_loop.epoch_loop.batch_progress.is_last_batch = True
+            if trainer.val_check_batch == trainer.num_training_batches:
+                trainer.val_check_batch = 1  # the validation at the end of the epoch is due with this batch
+
+    def on_train_batch_end(self, trainer: Any, _module: Any, outputs: Any, *_: Any) -> None:
+        loss = outputs.get("loss") if outputs else None
+        if isinstance(loss, Tensor):
+            # Lightning has divided the loss by the batches of a step.
+            self._pacer.add_loss(loss.detach().float().mean() * trainer.accumulate_grad_batches)
+
+    def _join(self) -> Pacer:
+        trainer = self._trainer
+        refusals.refuse(refusals.of_optimizers(trainer.optimizers))
+        if getattr(trainer, "val_check_batch", 1) is None:
+            refusals.refuse(["val_check_interval is a time, so no two runs would be equal; give it in batches"])
+        loaders = _loaders(trainer.fit_loop)
+        limits = [trainer.num_training_batches] * len(loaders)
+        examples = _count_examples(loaders, limits, trainer.world_size, "training")
+        steps = math.ceil(trainer.num_training_batches / trainer.accumulate_grad_batches)
+        schedules = [config.scheduler for config in trainer.lr_scheduler_configs]
+        kept = [*trainer.optimizers, *schedules, _LightningProgress(trainer)]
+        evaluate = None
+        if trainer.enable_validation:
+            # Otherwise the first validation of this process would create the loaders, with a round's random numbers.
+            self._validation.setup_data()
+            evaluate = self._evaluate
+        return Pacer(
+            self._start(trainer.lightning_module, kept, evaluate),
+            TrainingData(loaders=loaders, examples=examples, steps=steps),
+            trainer.optimizers,
+            self._horizons,
+        )
+
+    def _horizons(self) -> list[Horizon]:
+        trainer = self._trainer
+        configs = trainer.lr_scheduler_configs
+        intervals = {config.interval for config in configs if not isinstance(config.scheduler, ENDLESS_SCHEDULES)}
+        horizons = []
+        if trainer.max_steps >= 0:
+            horizons.append(
+                Horizon(unit="steps", length=trainer.max_steps, used=trainer.global_step, setting="max_steps")
+            )
+        if trainer.max_epochs < 0 or not intervals:
+            return horizons
+        if intervals == {"step"} and trainer.lightning_module.automatic_optimization:
+            steps = trainer.estimated_stepping_batches
+            horizon = Horizon(unit="steps", length=steps, used=trainer.global_step, setting="max_epochs")
+        else:
+            horizon = Horizon(
+                unit="epochs", length=trainer.max_epochs, used=trainer.current_epoch, setting="max_epochs"
+            )
+        return [*horizons, horizon]
+
+    def _evaluate(self) -> dict[str, Any]:
+        trainer = self._trainer
+        examples = _count_examples(
+            _loaders(self._validation), trainer.num_val_batches, trainer.world_size, "validation"
+        )
+        trainer.validating = True
+        results = self._validation.run()
+        trainer.training = True
+        logged = {name: float(value) for result in results for name, value in result.items()}
+        return _without_prefixes(logged) | {"num_examples": examples}
+
+
+def _without_prefixes(logged: dict[str, float]) -> dict[str, float]:
+    """Rename ``val_loss`` or ``val/loss`` to ``loss``, unless two metrics would get the same name."""
+    renamed = {re.sub(r"^val[_/]", "", name): value for name, value in logged.items()}
+    return renamed if len(renamed) == len(logged) else logged

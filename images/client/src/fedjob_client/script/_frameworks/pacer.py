@@ -1,0 +1,148 @@
+"""Count the epochs and steps of a library's loop, and move to the next round when one is complete."""
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+from fedjob_client.errors import _MisuseError
+from fedjob_client.script._frameworks.loaders import has_fixed_order, order_epoch
+from fedjob_client.script._frameworks.schedule import Horizon
+from fedjob_client.script._round import Round
+
+log = logging.getLogger(__name__)
+
+StartRounds: TypeAlias = Callable[[Any, list[Any], Callable[[], dict[str, Any]] | None], Iterator[Round]]
+"""Calls `script.rounds` with a trainer's model, state and evaluation, and with the options of the script."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrainingData:
+    """The data of one epoch."""
+
+    loaders: Sequence[Any]
+    examples: int
+    steps: int
+
+
+@dataclass(slots=True, kw_only=True)
+class _Tally:
+    """The progress within one round."""
+
+    round: Round
+    epochs: int = 0
+    """Epochs that have begun."""
+    steps: int = 0
+    steps_before_epoch: int = 0
+    rate: float | None = None
+    """The highest learning rate of a step, if the optimizer has one."""
+    loss_sum: Any = 0.0
+    loss_weight: int = 0
+
+
+class Pacer:
+    """Divides an endless training loop into rounds. A round always begins with an epoch.
+
+    Args:
+        rounds: The result of `script.rounds`.
+        data: The training data.
+        optimizers: The optimizers whose learning rates are watched.
+        horizons: Returns the ends of the script's schedules, for the trainer's current counters.
+    """
+
+    def __init__(
+        self,
+        rounds: Iterator[Round],
+        data: TrainingData,
+        optimizers: Sequence[Any],
+        horizons: Callable[[], list[Horizon]],
+    ) -> None:
+        if data.steps == 0:
+            raise _MisuseError("the training data give no batch; add examples, or lower the script's batch size")
+        self._rounds = rounds
+        self._data = data
+        self._optimizers = optimizers
+        self._horizons = horizons
+        self._tally = self._begin_round()
+        for horizon in horizons():
+            left = horizon.rounds_left(self._tally.round.config, data.steps)
+            log.warning("%s of the script allows %d rounds, including this one", horizon.setting, left)
+
+    @property
+    def steps_left(self) -> int | None:
+        """The steps that remain in this round; ``None`` if it is measured in epochs."""
+        local_steps = self._tally.round.config.local_steps
+        return None if local_steps is None else local_steps - self._tally.steps
+
+    @property
+    def _is_complete(self) -> bool:
+        if self.steps_left is None:
+            return self._tally.epochs >= self._tally.round.config.epochs
+        return self.steps_left <= 0
+
+    def end_epoch(self) -> None:
+        """If the round is complete, hand it in and wait for the next. That may set back all kept state."""
+        if self._tally.steps == self._tally.steps_before_epoch:
+            raise _MisuseError("an epoch of the script took no step; check that its data can be read more than once")
+        if self._is_complete:
+            self._report()
+            self._tally = self._begin_round()
+
+    def begin_epoch(self, epoch: int) -> None:
+        """Order the data for an epoch, which is counted from 0 over all rounds."""
+        tally = self._tally
+        loaders = self._data.loaders
+        for place, loader in enumerate(loaders):
+            order_epoch(loader, epoch, tally.round.seed + tally.epochs * len(loaders) + place)
+        tally.epochs += 1
+        tally.steps_before_epoch = tally.steps
+
+    def begin_step(self) -> None:
+        """Count a step of the optimizer, before the schedule moves on."""
+        tally = self._tally
+        tally.steps += 1
+        rate = self._rate()
+        if rate is not None:
+            tally.rate = max(rate, tally.rate or 0.0)
+
+    def add_loss(self, loss: Any, weight: int = 1) -> None:
+        """Add to the round's mean loss. A tensor stays on its device until the round ends."""
+        self._tally.loss_sum += loss * weight
+        self._tally.loss_weight += weight
+
+    def _begin_round(self) -> _Tally:
+        current = next(self._rounds)
+        self._check_order(current.config.local_steps)
+        for horizon in self._horizons():
+            horizon.check(current.config, self._data.steps)
+        return _Tally(round=current)
+
+    def _check_order(self, local_steps: int | None) -> None:
+        cuts_epoch = local_steps is not None and local_steps % self._data.steps != 0
+        if cuts_epoch and any(map(has_fixed_order, self._data.loaders)):
+            raise _MisuseError(
+                "training.localSteps ends each round within an epoch, but no sampler shuffles the training data, so "
+                "every round would skip the same examples; shuffle them, or use training.epochs"
+            )
+
+    def _report(self) -> None:
+        tally = self._tally
+        metrics = {}
+        if tally.loss_weight:
+            metrics["loss"] = float(tally.loss_sum) / tally.loss_weight
+        if tally.rate is not None:
+            metrics["learning_rate"] = tally.rate
+        if tally.rate == 0:
+            self._check_warm_up()
+        tally.round.report(num_examples=self._data.examples, metrics=metrics)
+
+    def _check_warm_up(self) -> None:
+        """Accept a round at the rate 0 only if the rate rises afterwards."""
+        found = f"the script's learning rate was not above 0 in any step of round {self._tally.round.number}"
+        if (self._rate() or 0) <= 0:
+            raise _MisuseError(f"{found}; lengthen its schedule so that it covers all rounds, or lower spec.rounds")
+        log.warning("%s; it rises in the next", found)
+
+    def _rate(self) -> float | None:
+        rates = [group.get("lr") for optimizer in self._optimizers for group in optimizer.param_groups]
+        return max((float(rate) for rate in rates if rate is not None), default=None)
