@@ -13,6 +13,8 @@ from fedjob_client import script
 from fedjob_client._training.training import fitted
 from fedjob_client.errors import TrainerError
 from fedjob_protocol._numerics.seeds import training_seed
+from tests.adapters.test_first_job import follow
+from tests.support.repository import ROOT, blocks
 from tests.support.runs import RUN_SECONDS, assert_gone, environment, fedjob, live_run
 from tests.support.script_clients import edited, script_clients, script_job
 
@@ -204,3 +206,14 @@ def test_a_killed_job_with_two_processes_gives_the_model_of_torchrun(tmp_path):
     alone = torch.load(tmp_path / "alone-0.pt")
     del alone["1.num_batches_tracked"]
     torch.testing.assert_close(torch.load(tmp_path / "model.pt"), dict(alone))
+
+
+@slow
+@pytest.mark.timeout(600)  # each command and each client imports PyTorch
+def test_the_commands_of_the_guide_train_its_script(tmp_path):
+    guide = ROOT / "docs/training/scripts.md"
+    (tmp_path / "train.py").write_text(blocks(guide, "python")[0], encoding="utf-8")
+    output = "".join(follow(command, tmp_path) for command in blocks(guide, "sh")[0].splitlines())
+    assert "the new process gives the same updates" in output
+    no, yes = torch.load(tmp_path / "model.pt")["weight"]
+    assert (yes > no).all()
