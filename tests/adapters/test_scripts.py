@@ -12,6 +12,7 @@ import torch
 from fedjob_client import script
 from fedjob_client._training.training import fitted
 from fedjob_client.errors import TrainerError
+from fedjob_client.script._module import _warn_of_new_tokens
 from fedjob_protocol._numerics.seeds import training_seed
 from tests.adapters.test_first_job import follow
 from tests.support.repository import ROOT, blocks
@@ -217,3 +218,18 @@ def test_the_commands_of_the_guide_train_its_script(tmp_path):
     assert "the new process gives the same updates" in output
     no, yes = torch.load(tmp_path / "model.pt")["weight"]
     assert (yes > no).all()
+
+
+@slow
+@pytest.mark.parametrize(("tokens", "saved", "warns"), [(8, None, False), (9, None, True), (9, ["wte"], False)])
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_new_tokens_that_an_adapter_would_lack_are_named(tmp_path, caplog, tokens, saved, warns):
+    peft = pytest.importorskip("peft")
+    transformers = pytest.importorskip("transformers")
+    config = transformers.GPT2Config(vocab_size=8, n_embd=4, n_head=1, n_layer=1)
+    transformers.GPT2Model(config).save_pretrained(tmp_path)
+    base = transformers.GPT2Model.from_pretrained(tmp_path)
+    base.resize_token_embeddings(tokens)
+    model = peft.get_peft_model(base, peft.LoraConfig(modules_to_save=saved))
+    _warn_of_new_tokens(model, [item for item in model.parameters() if item.requires_grad])
+    assert ("lacks the embeddings" in caplog.text) == warns

@@ -48,8 +48,9 @@ def test_masks_evaluations_and_a_kill_leave_the_model_of_plain_fedavg(tmp_path, 
     with live_run(file, tmp_path / "killed") as live:
         live.wait_until((tmp_path / "hanging").exists, "the script hangs")
         script = psutil.Process(int((tmp_path / "pid").readlink().name))
-        family = script.parent().children(recursive=True)
-        (script if victim == "script" else script.parent()).kill()
+        client = psutil.Process(script.ppid())
+        family = client.children(recursive=True)
+        (script if victim == "script" else client).kill()
         assert_gone(family)
         assert live.finish() == 0, live.output
     assert live.folder.digests() == expected.digests()

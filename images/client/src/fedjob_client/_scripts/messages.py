@@ -73,6 +73,7 @@ class Observed:
 
     is_on_gpu: bool
     privacy_source: str | None
+    nondeterminism: list[str]
     data_reads: frozenset[str]
     """The fields of the data's settings that were read."""
     columns: CsvColumns | None

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_client import _nondeterminism
 from fedjob_client._gpu import cuda_available
 from fedjob_client._scripts.messages import Initialize, Launch, Observed, Ready, StepRequest, StepResult
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
@@ -228,6 +229,8 @@ class ScriptTrainer(Stateful):
     def _note(self, observed: Observed) -> None:
         self.observed = observed
         reads_of(self._context.data).update(observed.data_reads)
+        for cause in observed.nondeterminism:
+            _nondeterminism.note(cause)
         if observed.privacy_source:
             mark_private(observed.privacy_source)
         if self._context.column_order and observed.columns:

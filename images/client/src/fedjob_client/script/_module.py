@@ -4,9 +4,9 @@ Each tensor has a *fate*: shared with the job, local to the client, or constant.
 tensor with several names is in the job's model once; its further names are *aliases*.
 """
 
+import logging
 import sys
-import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from fedjob_client.script._model import Finish
 from fedjob_client.script._placement import fix_order_of_sums
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
+from fedjob_client.torch._adapter import _may_be_mixed
 from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import choose_device
 from fedjob_client.torch._difference import TensorSnapshot
@@ -47,6 +48,8 @@ _SCRIPT_WORDS: Final = {
     "in fit": "in the loop",
 }
 """The places that remedies name in a `TorchTrainer`, and their counterparts in a script."""
+
+_log = logging.getLogger(__name__)
 
 
 @contextmanager
@@ -77,6 +80,7 @@ class ModuleModel:
         with _in_script_words():
             self._entries = roles.assign(module, shared=self._shared, also_shared=also_shared, exclude=exclude)
         self._aliases = roles.aliases_of(module, self._entries)
+        _warn_of_new_tokens(module, self._tensors().values())
         self._constants = roles.constants_of(module, self._entries)
         self._first = {} if launch.rank else {name: to_array(value) for name, value in self._tensors().items()}
         self._optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
@@ -210,5 +214,19 @@ def _warn_of_lost_schedule(keep: Sequence[Any]) -> None:
     known = (torch.optim.Optimizer, torch.nn.Module, torch.amp.GradScaler)
     may_keep_schedule = any(hasattr(item, "state_dict") and not isinstance(item, known) for item in keep)
     if is_scheduled and not may_keep_schedule:
-        problem = "the optimizer has a learning rate schedule that a restart would begin anew; add it to keep"
-        warnings.warn(problem, stacklevel=1)
+        _log.warning("the optimizer has a learning rate schedule that a restart would begin anew; add it to keep")
+
+
+def _warn_of_new_tokens(module: Any, trained: Iterable[Any]) -> None:
+    """Warn of an adapter whose pretrained base has got another vocabulary, unless the job has its embeddings."""
+    base = module.get_base_model() if roles.is_adapter(module) else None
+    if base is None or not hasattr(base, "name_or_path") or not getattr(base.config, "vocab_size", None):
+        return
+    tokens = [layer for layer in base.modules() if getattr(layer, "num_embeddings", None) == base.config.vocab_size]
+    embeddings = [item for layer in tokens for item in layer.parameters()]
+    trains_tokens = getattr(module.active_peft_config, "trainable_token_indices", None)
+    if embeddings and not trains_tokens and set(trained).isdisjoint(embeddings) and _may_be_mixed(base, {}):
+        _log.warning(
+            "the adapter lacks the embeddings of tokens that the script has added; train them with PEFT's "
+            "modules_to_save or trainable_token_indices, or name them in also_shared"
+        )

@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
 
+from fedjob_client import _nondeterminism
 from fedjob_client._library_seeds import seed_libraries
 from fedjob_client._lifecycle.class_numbers import classes_in, watching_loaders
 from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, StepRequest, StepResult
@@ -157,6 +158,7 @@ class _Session:
         return Observed(
             is_on_gpu=self._model.is_on_gpu(),
             privacy_source=privacy_source(),
+            nondeterminism=_nondeterminism.causes(),
             data_reads=frozenset(reads_of(self._client.data)),
             columns=order.found if order else None,
             numberings=[[numbering for _, numbering in classes_in(dataset)] for dataset in datasets],
