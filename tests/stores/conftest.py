@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 import subprocess
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from uuid import uuid4
 
@@ -30,10 +30,16 @@ def admin(endpoint, prefix=None):
 
 @pytest.fixture(scope="session")
 def endpoint(tmp_path_factory):
+    with seaweedfs(tmp_path_factory.mktemp("weed")) as url:
+        yield url
+
+
+@contextmanager
+def seaweedfs(folder, address="127.0.0.1"):
+    """Run the server in a folder, and yield its URL. Only its S3 gateway listens on the address."""
     weed = shutil.which(os.environ.get("WEED") or ROOT / ".cache/seaweedfs/bin/weed")
     if weed is None:
         (pytest.fail if "WEED" in os.environ else pytest.skip)("there is no SeaweedFS; run make test-stores")
-    folder = tmp_path_factory.mktemp("weed")
     identities = [
         {"name": key, "credentials": [{"accessKey": key, "secretKey": SECRET}], "actions": actions}
         for key, actions in USERS.items()
@@ -45,8 +51,9 @@ def endpoint(tmp_path_factory):
     command = [weed, "-logdir=.", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]
     command += ["-s3", "-s3.config=users.json", "-s3.port.iceberg=0", "-master.peers=none", "-volume.max=30"]
     command += ["-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock", "-volume.minFreeSpace=0"]
+    command += [f"-s3.ip.bind={address}"]
     command += [f"-{name}={port}" for name, port in ports.items()]
-    url, log = f"http://127.0.0.1:{ports['s3.port']}", folder / "log"
+    url, log = f"http://{address}:{ports['s3.port']}", folder / "log"
 
     def takes_objects():
         assert server.poll() is None, log.read_text()

@@ -149,6 +149,10 @@ def _unmet_demands(manifest: FederatedJob, served: FederatedJob) -> Iterator[Pro
     if external.token_secret_ref and not external.members and not os.environ.get(REGISTRATION_TOKEN_VARIABLE):
         message = f"a server reads no Secret, so anyone could register; put its token in {REGISTRATION_TOKEN_VARIABLE}"
         yield Problem("spec.clientGroups[0].external.tokenSecretRef", message)
+    if manifest.spec.results:
+        yield Problem(
+            "spec.results", "is not for a server; remove it, and use `fedjob model pull` on a session's folder"
+        )
     if reports > (chosen := clients_per_round(served.spec)):
         message = f"{reports}, but a round may select only {chosen}; raise --clients-per-round or --places"
         yield Problem("spec.roundPolicy.minReports", message)
