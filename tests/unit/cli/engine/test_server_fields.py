@@ -67,6 +67,7 @@ REFUSED = {
     "model.initFrom.claim": "{name: models, path: a}",
     "clientPods": "PerRound",
     "suspend": "true",
+    "results": "{url: 's3://bucket'}",
     f"{GROUP}.external.tokenSecretRef": "{name: door}",
     f"{GROUP}.external.federation": "heart",
 }
@@ -86,6 +87,7 @@ OF_PODS = {
     "evaluation.gpus": "1",
     "evaluation.template": "{spec: {}}",
     "ttlSecondsAfterFinished": "7",
+    "commonMetadata": "{labels: {team: a}}",
     "managedBy": "example.org/other",
     "serve": "{replicas: 1}",
 }
