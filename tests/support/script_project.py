@@ -27,12 +27,12 @@ if __name__ == "__main__":
 FILES = {
     "settings/fast.toml": "rate = 2\n",
     "src/run-walk.py": SCRIPT,
-    "src/stepping.py": "def step(rate, passes, index):\n    return rate * passes * index\n",
+    "src/stepping.py": "def step(rate, passes, index):\n    return rate * passes * (index + 1)\n",
 }
 ARGS = ["--config=settings/fast.toml", "--note", "$(HOME) $$"]
 COMMAND = "src/run-walk.py --config=settings/fast.toml --note '$(HOME) $$'"
 INIT = ("init", "--script", COMMAND, "--set", "spec.rounds=2")
-POSITION = 6
+POSITION = 12
 """Each weight after two rounds at three clients."""
 
 

@@ -80,6 +80,7 @@ def client_config(
         partition = _partition(job, data.partition, group, index)
     hosted = hosted_clients(job, role, index) if as_host else None
     is_member = group.external is not None and not is_evaluator
+    starts_script = is_script(group.trainer) and not is_member
     return ClientConfig(
         job_uid=job.training_uid,
         job_name=job.metadata.name,
@@ -94,8 +95,8 @@ def client_config(
         trainer_path=trainer_path if runs_own_code(spec, group) else None,
         args=group.args or (),
         torchrun_processes=group.torchrun_processes,
-        clients=len(client_indices(job.status.layout)) if is_script(group.trainer) else None,
-        startup_seconds=spec.startup_deadline_seconds if is_script(group.trainer) and not is_member else None,
+        clients=len(client_indices(job.status.layout)) if starts_script else None,
+        startup_seconds=spec.startup_deadline_seconds if starts_script else None,
         device=group.device,
         model_file=model_file,
         model_digest=model_digest,

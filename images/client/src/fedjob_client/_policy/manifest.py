@@ -20,7 +20,7 @@ from fedjob_protocol._messages.group_data import effective_data, united_paramete
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._registry.references import is_script, module_of
+from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
@@ -163,7 +163,6 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         trainer=group.trainer,
         args=group.args,
         torchrun_processes=group.torchrun_processes,
-        clients=1 if is_script(group.trainer) else None,
         device=group.device,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.get("epochs"),

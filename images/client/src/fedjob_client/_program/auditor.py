@@ -43,7 +43,7 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     outcome = parameters.get("label", parameters.get("event"))
     declared_columns = asked.privacy.columns if asked.privacy else None
     settings = {"data", "model", "newton", "algorithm", "epochs", "local_steps", "privacy", "seed", "baseline"}
-    settings |= {"args", "torchrun_processes", "clients"}  # only a script has these
+    settings |= {"args", "torchrun_processes"}  # only a script has these
     analysis: dict[str, Any] = {
         "trainer": asked.trainer or f"{BUILT_IN}{asked.model.name}",
         **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),

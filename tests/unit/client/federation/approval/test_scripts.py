@@ -16,7 +16,7 @@ from tests.unit.client.federation.approval.hospital import an_analysis
 
 
 def a_script(**changes):
-    return an_analysis(**{"trainer": "src/train.py", "clients": 3, "data": {"name": "patients"}} | changes)
+    return an_analysis(**{"trainer": "src/train.py", "data": {"name": "patients"}} | changes)
 
 
 def bringing(files, **changes):
@@ -79,7 +79,6 @@ def test_a_person_approves_the_file_with_its_arguments(site):
         ({"src/train.py": "", "src/numpy.py": ""}, {}, "module 'numpy' already"),
         ({"src/train.py": "if __name__ == '__main__': import lacking"}, {}, "imports lacking,"),
         ({"src/train.py": "def ("}, {}, "is not valid"),
-        ({"src/train.py": ""}, {"clients": 500}, "numbers of clients"),
     ],
 )
 def test_sent_code_allows_no_more_than_it_shows(site, files, changes, problem):

@@ -175,9 +175,6 @@ def _verified(store: JobStore, record: JobRecord, policy: SitePolicy) -> JobScop
         raise RefusedError(f"analysis: it must list {enrolment.site}, and no site twice; correct external.members")
     if analysis.config.job_name != notice.name:  # the audit log must name the job as the person has seen it
         raise RefusedError("analysis: it belongs to a job with another name; create the job anew")
-    # A script may divide its data by this number, so a false one could make it train on a single patient.
-    if analysis.config.clients not in (None, len(analysis.sites) + analysis.other_clients):
-        raise RefusedError("analysis: it has two different numbers of clients; create the job anew")
     # The analysis has the training settings twice, and a person is shown only `analysis.training`. So the two must
     # agree, except in the learning rate.
     if training_at_start := analysis.config.training:

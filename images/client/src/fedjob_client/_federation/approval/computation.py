@@ -113,7 +113,6 @@ def _script(config: ClientConfig) -> Iterator[str]:
         yield f"Its arguments, which can point it at any file of this site: {json.dumps(config.args)}"
     else:
         yield "The script gets no arguments."
-    yield f"It is told that the job has {config.clients} clients. Check that it still uses all of this site's data."
     yield "The script decides how long and how it trains. The following settings count only if it reads them."
 
 
@@ -165,9 +164,9 @@ def _settings(analysis: JobScope) -> dict[str, object]:
     config = analysis.config
     unexplained = policy_of(config).unexplained_parameters(config)
     workload_explains_algorithm = unexplained is not None
-    general = {"seed", "device", "max_model_bytes", "startup_seconds"}
+    general = {"seed", "device", "max_model_bytes", "clients", "startup_seconds"}
     if not (is_script(config.trainer) and config.traits.trains) or config.traits.fits_regression:
-        general |= {"args", "torchrun_processes", "clients"}  # only the lines on a script's training have them
+        general |= {"args", "torchrun_processes"}  # only the lines on a script's training have them
     other_settings = {
         **config.model_dump(mode="json", by_alias=True, exclude_defaults=True, include=general),
         **config.data.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name", "parameters"}),
