@@ -7,8 +7,10 @@ pretrained model, whose tokenizer may have a template for chats.
 """
 
 from contextlib import suppress
+from itertools import islice
 from typing import Any, NamedTuple
 
+from fedjob_client._datasets.media.chat_messages import prompt_length
 from fedjob_client._datasets.media.examples import PromptAnswer
 from fedjob_client.errors import DataError
 from fedjob_workloads._finetuning.trainers.chat_template import ASSISTANT, USER, Chat, encoded, rendered, turn_format
@@ -84,7 +86,8 @@ def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Toke
     last_answer_turn = max((turn for turn, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
     tokens = Tokens(ids=[], is_learned=[])
     if last_answer_turn > 0:
-        tokens = _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops)
+        given = sum(message["role"] == ASSISTANT for message in chat[: prompt_length(chat)])
+        tokens = _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops, given)
         if last_answer_turn == len(chat) - 1:
             return tokens
     # Messages after the last answer teach nothing. They stay, since the length of a batch affects the last bits of the
@@ -96,8 +99,8 @@ def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Toke
     return Tokens(ids, tokens.is_learned + [False] * (len(ids) - len(tokens.ids)))
 
 
-def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
-    """Return the tokens of a chat that ends with an answer."""
+def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int], given: int) -> Tokens:
+    """Return the tokens of a chat that ends with an answer. Its first ``given`` answers belong to the prompt."""
     form = turn_format(tokenizer, _with_end_of_text(tokenizer, base_stops))  # the template's texts around an answer
     stops = stop_ids(tokenizer, base_stops)
     history = chat[:-1]
@@ -107,7 +110,7 @@ def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> 
 
     in_answer = bytearray(len(prompt))  # 1 for each character of an earlier answer
     stop_texts = [text for text in tokenizer.convert_ids_to_tokens(stops) if text]
-    for start, end in earlier_answers(tokenizer, history, prompt, form, stop_texts):
+    for start, end in islice(earlier_answers(tokenizer, history, prompt, form, stop_texts), given, None):
         in_answer[start:end] = b"\1" * (end - start)
     is_learned = [_overlaps(in_answer, start, end) for start, end in ranges]
 

@@ -6,6 +6,7 @@ ShareGPT: ``{"from": "human", "value": "Hi"}`` becomes ``{"role": "user", "conte
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 from fedjob_client._datasets.reading.objects import text_of
@@ -21,6 +22,38 @@ _EMPTY: Final[tuple[object, ...]] = (None, "", [], {})
 
 class NoExampleError(DataError):
     """A value does not have the form of its column. The message follows "line 3", for example, and quotes no cell."""
+
+
+class PromptedChat(list[dict[str, Any]]):
+    """A chat whose first ``prompt_length`` messages are a prompt. Answers among these are not learned."""
+
+    prompt_length = 0
+
+
+def prompted_chat(prompt: object, answer: object, tools: object, unused_keys: set[str]) -> PromptedChat:
+    """Join TRL's ``prompt`` and ``completion``, each a list of messages or a text; otherwise like `chat_of`."""
+    first = prompt if isinstance(prompt, list) else [{"role": "user", "content": prompt}]
+    rest = answer if isinstance(answer, list) else [{"role": "assistant", "content": answer}]
+    messages = [*first, *rest] if answer else first
+    chat = PromptedChat(chat_of(messages, tools, unused_keys))
+    chat.prompt_length = len(first)
+    return chat
+
+
+def prompt_length(chat: object) -> int:
+    """Return the number of messages at the start of a chat from which nothing is learned."""
+    return chat.prompt_length if isinstance(chat, PromptedChat) else 0
+
+
+def messages_in(value: object) -> list[Any] | None:
+    """Return the messages in a list or its JSON; ``None`` if the value is something else."""
+    if isinstance(value, str) and value.startswith("["):
+        with suppress(NoExampleError):
+            value = _parsed(value, "messages")
+    if not isinstance(value, list):
+        return None
+    are_messages = all(isinstance(entry, dict) and ("role" in entry or "from" in entry) for entry in value)
+    return value if are_messages else None
 
 
 def chat_of(messages: object, tools: object, unused_keys: set[str]) -> Chat:

@@ -71,6 +71,7 @@ def read_texts(path: Path | bytes, parameters: Mapping[str, Any]) -> LazyExample
         form = usual_form(records.keys, has_label=settings.label is not None, needs_answer=False) or {}
     if not form:
         raise records.lacks(f"{next(iter(named.values()), 'text')!r} with the inputs", "rename its column")
+    form = _with_tools(records, form)
     read = Examples(records.cells([records.key(key, role) for role, key in form.items()]), form)
     _scan(read, records.rows, records.name, records.line_of, settings.max_characters)
     return LazyExamples(read, np.arange(records.rows))
@@ -129,11 +130,19 @@ def _form(records: Records, settings: TextsParameters, *, is_member: bool) -> di
     named = {role: records.key(name, role) for role, name in named_form(settings).items()}
     if named:
         roles = {name_key(name) for name in (settings.group, settings.user, settings.split) if name is not None}
-        return named if is_member else with_companions(named, set(records.keys) - roles)
+        return named if is_member else _with_tools(records, with_companions(named, set(records.keys) - roles))
     usual = usual_form(records.keys, has_label=settings.label is not None, needs_answer=True)
     if usual is None:
         raise records.lacks("with a usual name for texts", _NAME_THEM)
-    return usual
+    return _with_tools(records, usual)
+
+
+def _with_tools(records: Records, form: dict[str, str]) -> dict[str, str]:
+    """Add the column ``tools`` to a form whose first prompt or answer is a list of messages."""
+    if "prompt" not in form or "tools" not in records.keys or "tools" in form.values() or not records.rows:
+        return form
+    cells = records.cells([*form.values()])
+    return {**form, "tools": "tools"} if Examples(cells, form).message_lists(cells(0)) else form
 
 
 def _refuse_identifiers(records: Records, key: str, role: str) -> None:

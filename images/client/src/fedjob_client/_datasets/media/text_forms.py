@@ -8,10 +8,18 @@ else from the usual column names. ``keys`` are the normalised names of a file's 
 import json
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
-from fedjob_client._datasets.media.chat_messages import Chat, NoExampleError, chat_of
+from fedjob_client._datasets.media.chat_messages import (
+    Chat,
+    NoExampleError,
+    chat_of,
+    messages_in,
+    prompt_length,
+    prompted_chat,
+)
 from fedjob_client._datasets.media.examples import PromptAnswer
+from fedjob_client._datasets.media.json_lines import JsonLines
 from fedjob_client._datasets.media.texts import TextsParameters
 from fedjob_client._datasets.reading.objects import text_of
 from fedjob_client._datasets.reading.options import Cell
@@ -98,14 +106,33 @@ class Examples:
         return map(self._example, self.cells)
 
     def _example(self, cells: Mapping[str, object]) -> Example:
+        tools = cells[self.form["tools"]] if "tools" in self.form else None
         if "messages" in self.form:
-            tools = cells[self.form["tools"]] if "tools" in self.form else None
             return chat_of(cells[self.form["messages"]], tools, self.unused_keys)
+        if (lists := self.message_lists(cells)) or "tools" in self.form:
+            return self._prompted_chat(cells, lists, tools)
         texts = {role: _text(cells[key], key) for role, key in self.form.items()}
         if "text" in texts:
             return texts["text"]
         context = f"\n\n{texts['context']}" if texts.get("context", "").strip() else ""
         return PromptAnswer(texts["prompt"] + context, texts.get("answer", ""))
+
+    def message_lists(self, cells: Mapping[str, object]) -> dict[str, list[Any]]:
+        """Return the prompt and the answer of a row by role, as far as they are lists of messages."""
+        values = {role: cells[self.form[role]] for role in ("prompt", "answer") if role in self.form}
+        lists = {role: found for role, value in values.items() if (found := messages_in(value)) is not None}
+        if isinstance(self.cells, JsonLines):
+            return {role: found for role, found in lists.items() if isinstance(values[role], list)}
+        # A table has its lists as JSON. Beside an ordinary text, such JSON may be the very text to read or to write.
+        has_text = any(value for role, value in values.items() if role not in lists)
+        return lists if lists.get("prompt") and not has_text else {}
+
+    def _prompted_chat(self, cells: Mapping[str, object], lists: Mapping[str, list[Any]], tools: object) -> Chat:
+        texts = {role: _text(cells[key], key) for role, key in self.form.items() if role not in (*lists, "tools")}
+        if texts.get("context", "").strip():
+            raise NoExampleError(f"has messages beside column {self.form['context']!r}; work that into the messages")
+        values: dict[str, object] = {**texts, **lists}
+        return prompted_chat(values["prompt"], values.get("answer"), tools, self.unused_keys)
 
 
 def _text(value: object, key: str) -> str:
@@ -126,7 +153,7 @@ def parts_of(example: Example) -> list[str]:
 def teaches(example: Example) -> bool:
     """Return whether an example has something to learn."""
     if isinstance(example, list):
-        answers = (message for message in example if message["role"] == "assistant")
+        answers = (message for message in example[prompt_length(example) :] if message["role"] == "assistant")
         return any(answer["content"].strip() or "tool_calls" in answer for answer in answers)
     target = example if isinstance(example, str) else example.answer
     return bool(target.strip())
