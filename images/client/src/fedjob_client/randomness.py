@@ -16,6 +16,7 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_client.data.dataset import seed_everything
+from fedjob_client.errors import SettingsError
 
 PRIVACY_LIBRARIES: Final = (
     "opacus",
@@ -35,15 +36,18 @@ TWISTER: Final = slice(24, 24 + 624 * 8)
 _marked: set[str] = set()
 """The names that `mark_private` has got."""
 _on_mark: list[Callable[[], None]] = []
-"""The functions to call when `mark_private` makes this process private."""
+"""The functions to call when this process becomes private."""
 
 
 def mark_private(name: str) -> None:
     """Declare that this process adds noise for privacy with something that is not in `PRIVACY_LIBRARIES`."""
     was_private = privacy_source() is not None
     _marked.add(name)
-    if was_private:
-        return
+    if not was_private:
+        _protect_all()
+
+
+def _protect_all() -> None:
     for protect in tuple(_on_mark):
         protect()
 
@@ -83,7 +87,7 @@ def _once_private(protect: Callable[[], None]) -> Iterator[None]:
     """Call a function when the block imports a privacy library, or is the first to call `mark_private`."""
     _on_mark.append(protect)
     try:
-        with _after_import(PRIVACY_LIBRARIES, protect):
+        with _after_import(PRIVACY_LIBRARIES, _protect_all):  # of nested blocks, only the innermost sees an import
             yield
     finally:
         _on_mark.remove(protect)
@@ -138,10 +142,24 @@ def _scrambled(generator: Any) -> Any:
     """Give a generator of PyTorch a secret state. On a CPU a seed has 32 bits, few enough to try them all."""
     generator.manual_seed(secrets.randbits(63))
     if generator.device.type == "cpu":
+        _check_twister()
         state = generator.get_state()
         state.numpy()[TWISTER] = np.frombuffer(secrets.token_bytes(TWISTER.stop - TWISTER.start), np.uint8)
         generator.set_state(state)
     return generator
+
+
+@cache
+def _check_twister() -> None:
+    """Refuse a version of PyTorch that keeps its generator's words elsewhere, since the noise could then be guessed."""
+    torch = sys.modules["torch"]
+    found = torch.Generator("cpu").manual_seed(1).get_state().numpy()[TWISTER]
+    _, words, *_ = np.random.RandomState(1).get_state()  # the same algorithm
+    if found.tobytes() != np.asarray(words, np.uint64).tobytes():
+        raise SettingsError(
+            f"secret random numbers rely on the layout of the generator's state, which PyTorch {torch.__version__} "
+            "has changed; install an earlier version, or upgrade fedjob"
+        )
 
 
 @cache

@@ -6,8 +6,9 @@ state through `Stateful`, or it is *inferred*: the attributes that differ from t
 creates a trainer for each call, so that its memory does not grow with its clients and a restart changes nothing.
 
 - Creating and calling: `loader`, `loaded`, `identity`.
-- State: `keeper` decides when to store, `states` what, and `state_files` where; `generators` has the random numbers.
-- Inferred state: `attributes`, `fingerprints`, `profile`, `pickling`.
+- State: `keeper` decides when to store, `states` what, and `state_files` where. `generators` and `transforms`
+  have the random numbers, and `devices` moves a state between CPU and GPUs.
+- Inferred state: `attributes`, `fingerprints`, `parts`, `profile`, `pickling`, `loop_traces`.
 - Shortcuts of a host, which change no result: `trainer_cache`, `blank_trainer`, `base_cache`.
 - Facts that the job compares: `provenance` for files and code, `model_signature` for classes and pretrained weights.
 

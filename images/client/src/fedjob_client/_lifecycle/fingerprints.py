@@ -27,6 +27,7 @@ import xxhash
 
 from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._lifecycle.attributes import Attributes
+from fedjob_client._lifecycle.parts import LARGE_BYTES, Part, parts_of
 from fedjob_client._watched import reads_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.trainer import ClientContext, TrainConfig
@@ -52,6 +53,11 @@ class Fingerprint:
     """Positions of objects that belong to the process. They are not looked into."""
     unreadable: str | None = None
     """Type of an object whose state cannot be seen, such as a generator."""
+    array_bytes: int = 0
+    parts: list[Part] = field(default_factory=list)
+    """One for each of the `objects`, if the attribute is large and the snapshot needs them."""
+    texts: list[str | bytes] = field(default_factory=list)
+    """With `parts`: the large strings and bytes in its dicts. Their order is stored too."""
 
 
 class Snapshot:
@@ -61,15 +67,24 @@ class Snapshot:
         attributes: The attributes.
         is_shared: Tells the objects that other clients' trainers refer to as well.
         earlier: The snapshot of the same trainer that this one will be compared with.
+        with_parts: Hash each object of a large attribute, too. A later snapshot does so for those that differ.
     """
 
-    def __init__(self, attributes: Attributes, is_shared: IsShared, earlier: "Snapshot | None" = None) -> None:
+    def __init__(
+        self,
+        attributes: Attributes,
+        is_shared: IsShared,
+        earlier: "Snapshot | None" = None,
+        *,
+        with_parts: bool = False,
+    ) -> None:
         self.attributes = attributes
         self.leaves: dict[int, object] = {}
         """Digests of arrays, and of other objects that are not taken apart, by identity."""
         self._names = {id(item): name for name, item in attributes.named.items()}
         self._is_shared = is_shared
         self._earlier = earlier
+        self._with_parts = with_parts
         self.plain = {name: value for name, value in attributes.values.items() if type(value) in ATOMS}
         """The attributes that are single numbers, strings or ``None``, and need no fingerprint."""
         self.prints: dict[str, Fingerprint] = {}
@@ -110,26 +125,40 @@ class Snapshot:
         """Hash one attribute, depth first and without recursion."""
         fingerprint = Fingerprint()
         stack = [value]
-        parts: list[object] = []  # a description of each item, in plain values
+        entries: list[object] = []  # a description of each item, in plain values
+        depths: list[int] = []
+        links: dict[int, int] = {}  # from the entries of objects to their positions
         positions: dict[int, int] = {}  # of the objects that were met, by identity
         while stack:
             item = stack.pop()
+            depths.append(len(stack))
             if type(item) in ATOMS:
-                parts.append(item)
+                entries.append(item)
             elif type(item) is tuple:  # its identity means nothing
-                parts.append(_inline_or_push(item, stack))
+                entries.append(_inline_or_push(item, stack))
             elif (label := self._name_of(item)) is not None:
-                parts.append(("name", label))
+                entries.append(("name", label))
             elif id(item) in positions:
-                parts.append(("again", positions[id(item)]))
+                links[len(entries)] = positions[id(item)]
+                entries.append(("again", positions[id(item)]))
             else:
                 positions[id(item)] = len(fingerprint.objects)
                 content = self._visit(name, item, fingerprint, stack)
-                parts.append((type(item).__qualname__, content))
+                links[len(entries)] = positions[id(item)]
+                entries.append((type(item).__qualname__, content))
                 fingerprint.objects.append(item)
-        serialized = marshal.dumps(parts, 2)  # later versions of the format depend on identities
+        serialized = marshal.dumps(entries, 2)  # later versions of the format depend on identities
         fingerprint.digest = xxhash.xxh3_128_digest(serialized)
+        if self._needs_parts(name, fingerprint, len(serialized)):
+            fingerprint.parts = parts_of(fingerprint.objects, entries, depths, links)
+            fingerprint.texts = _large_texts(fingerprint.parts)
         return fingerprint
+
+    def _needs_parts(self, name: str, fingerprint: Fingerprint, plain_bytes: int) -> bool:
+        if self._earlier is None:
+            return self._with_parts and plain_bytes + fingerprint.array_bytes >= LARGE_BYTES
+        before = self._earlier.prints.get(name)
+        return before is not None and bool(before.parts) and before.digest != fingerprint.digest
 
     def _name_of(self, item: Any) -> str | None:
         """Return the name of an object whose content is not hashed: the trainer, a layer, a class or the like."""
@@ -150,12 +179,15 @@ class Snapshot:
                 fingerprint.unreadable = type(item).__name__
                 return None
             self.leaves[id(item)] = digest
+            fingerprint.array_bytes += bytes_of(item)
         return self.leaves[id(item)]
 
     def _leaf(self, item: Any) -> object:
         """Return the digest of an object that is hashed whole; ``None`` if it has to be taken apart."""
         if is_array(item):
             return array_digest(item), _gradient_digest(item)
+        if (memory := _memory_of(item)) is not None:
+            return str(item.dtype), array_digest(memory)
         if isinstance(item, LazyExamples):
             return array_digest(item)
         if isinstance(item, Dataset):
@@ -186,6 +218,33 @@ def is_array(item: Any) -> bool:
     if torch is None or type(item) not in (torch.Tensor, torch.nn.Parameter):
         return False
     return item.layout == torch.strided and not (item.is_quantized or item.is_meta or item.is_nested)
+
+
+def bytes_of(item: Any) -> int:
+    """Return the size of an array, a tensor or its storage; 0 for other objects."""
+    array = item if is_array(item) else _memory_of(item)
+    return 0 if array is None else int(array.nbytes)
+
+
+def _memory_of(item: Any) -> Any:
+    """Return the bytes of a storage as a tensor; ``None`` for other objects.
+
+    A subclass of tensors, such as MONAI's, is taken apart into its storage. Pickling that would copy it, and add its
+    address. The public way to the bytes warns that the class is deprecated.
+    """
+    if type(item).__name__ != "TypedStorage":
+        return None
+    storage = vars(item).get("_untyped_storage")
+    if storage is None or storage.device.type == "meta":
+        return None
+    torch = sys.modules["torch"]
+    return torch.empty(0, dtype=torch.uint8, device=storage.device).set_(storage)
+
+
+def _large_texts(parts: Iterable[Part]) -> list[str | bytes]:
+    large = (part.item for part in parts if part.size >= LARGE_BYTES and not part.is_in_set)
+    values = (value for item in large if type(item) is dict for value in item.values())
+    return [value for value in values if type(value) in (str, bytes) and len(value) >= LARGE_BYTES]
 
 
 def without_callbacks(config: TrainConfig) -> dict[str, Any]:
@@ -235,6 +294,8 @@ def _contents(item: Any) -> tuple[Any, ...]:
     if kind in (list, set, frozenset):
         return tuple(item)
     if kind is dict:
+        if "tracing" in item and "class" in item and type(item.get("id")) is int:
+            item = item | {"id": 0}  # MONAI notes the address of each transform that it has applied to an image
         return (*item, *item.values())
     if kind is bytearray:
         return (bytes(item),)

@@ -19,6 +19,10 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 
 from fedjob_client._keras_names import KERAS_GLOBALS, layer_numbers, restart_numbering, start_numbering
+from fedjob_client._library_seeds import Seeding
+from fedjob_client._lifecycle.devices import is_gpu
+from fedjob_client._lifecycle.state_files import Step, is_training
+from fedjob_client._lifecycle.transforms import Transforms, seeding_transforms
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, _once_private, _scrambled, privacy_source
 
@@ -57,7 +61,19 @@ def set_states(states: States) -> None:
     if "torch" in states:
         importlib.import_module("torch").set_rng_state(_tensor(states["torch"]))
     if "cuda" in states:
-        importlib.import_module("torch").cuda.set_rng_state_all(map(_tensor, states["cuda"]))
+        cuda = importlib.import_module("torch").cuda
+        cuda.set_rng_state_all(map(_tensor, states["cuda"][: cuda.device_count()]))  # it may have had more GPUs
+
+
+def moved_states(states: States, source: str | None, target: str | None) -> States:
+    """Return stored states in which a trainer's new GPU continues the numbers of its earlier one."""
+    if "cuda" not in states or source == target or not (is_gpu(source) and is_gpu(target)):
+        return states
+    old, new = (int(str(name).partition(":")[2]) for name in (source, target))
+    of_gpus = list(states["cuda"])
+    of_gpus += [of_gpus[old]] * (new + 1 - len(of_gpus))
+    of_gpus[new] = of_gpus[old]
+    return states | {"cuda": of_gpus}
 
 
 def _tensor(state: bytes) -> Any:
@@ -73,6 +89,8 @@ class AfterImport:
     torch_seed: int | None = None
     keras_names: dict[str, int] | None = None
     """The counters from which Keras names layers ``dense_1``, ``dense_2`` and so on."""
+    transforms: Transforms = field(default_factory=Transforms)
+    """The random transforms of MONAI that it has created."""
 
 
 class FirstStates:
@@ -102,14 +120,22 @@ class FirstStates:
     def importing(self) -> Iterator[None]:
         """Note which generators the block seeds. A changed state would not tell, since drawing changes it too."""
         self.reset(_NO_CLIENT)
-        with self.watching(_NO_CLIENT) as seeded:
+        seeding = self.seeding(_NO_CLIENT)
+        with self.watching(_NO_CLIENT) as seeded, seeding_transforms(seeding, Transforms(), {}, is_secret=False):
             yield
         names = seeded()
         self.after_import = AfterImport(
             seeded={name: state for name, state in current_states().items() if name in names},
             torch_seed=_torch_seed() if "torch" in names else None,
             keras_names=layer_numbers(),
+            transforms=Transforms(seeding.seeded),
         )
+
+    def seeding(self, index: int, step: Step | None = None) -> Seeding:
+        """Return the source of seeds for MONAI in a client's constructor, or in one of its steps."""
+        # The first round has the user's own numbers, which a transform that is created then may continue for good.
+        varies = is_training(step) and step != (1, 0)
+        return Seeding(key=self._key(index, *(step or ())), varies=varies, varies_workers=varies)
 
     @contextmanager
     def watching(self, index: int) -> Iterator[Callable[[], set[str]]]:

@@ -17,14 +17,14 @@ A *host* is a process that runs many clients in turn. A *member* is a client tha
 """
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself
-from fedjob_client._lifecycle.generators import States, current_states, set_states
+from fedjob_client._lifecycle.generators import States, current_states, moved_states, set_states
 from fedjob_client._lifecycle.pickling import NotStorableError, StateTooLargeError
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import (
@@ -38,6 +38,7 @@ from fedjob_client._lifecycle.state_files import (
     is_training,
 )
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
+from fedjob_client._lifecycle.transforms import MONAI, Reference, Transforms, seeding_transforms
 from fedjob_client._training.personal import Store
 from fedjob_client._training.wrappers import (
     inner_trainer,
@@ -123,6 +124,10 @@ class StateKeeper:
         """The captured state that `store` has to write; ``None`` if the step has changed nothing."""
         self._first_generators: States = {}
         """The global random generators as the constructor has left them."""
+        self._first_transforms = self._profile.first_states.after_import.transforms
+        """Likewise the random transforms of MONAI that the trainer's own state does not cover."""
+        self._step_transforms = Transforms()
+        """The same transforms as the current step has found them."""
         self.problem: Exception | None = None
         """Why the state is only in the trainer, from now on."""
         self._last_step: Step = (-1, 0)  # sorts before every real step
@@ -224,11 +229,17 @@ class StateKeeper:
         with self._undoing_layers():
             if self.step is None or self._profile.keeps_nothing:
                 yield
-            else:
-                with self._profile.first_states.watching(self._index) as seeded:
+                self.store()
+                return
+            first_states = self._profile.first_states
+            seeding = first_states.seeding(self._index, self.step)
+            stored = self._current.generators.get(MONAI, {})
+            with seeding_transforms(seeding, self._first_transforms, stored, is_secret=first_states.is_secret) as found:
+                self._step_transforms = found
+                with first_states.watching(self._index) as seeded:
                     self._seeded = seeded
                     yield
-            self.store()
+                self.store()
 
     @contextmanager
     def _undoing_layers(self) -> Iterator[None]:
@@ -282,9 +293,28 @@ class StateKeeper:
         if self._profile.keeps_nothing:
             return make()
         self._profile.free_memory()
-        self._profile.first_states.reset(self._index)
-        with self._profile.first_states.watching(self._index):
-            return make()
+        first_states = self._profile.first_states
+        first_states.reset(self._index)
+        seeding = first_states.seeding(self._index)
+        imported = first_states.after_import.transforms
+        with (
+            seeding_transforms(seeding, imported, {}, is_secret=first_states.is_secret),
+            first_states.watching(self._index),
+        ):
+            trainer = make()
+            uncovered = self._outside_state(inner_trainer(trainer), seeding.seeded)
+            self._first_transforms = Transforms([*imported.references, *uncovered])
+        return trainer
+
+    def _outside_state(self, trainer: Any, seeded: Sequence[Reference]) -> Sequence[Reference]:
+        """Blank out those of a constructor's transforms that an inferred state covers; the others keep their number."""
+        if not seeded or isinstance(trainer, Stateful):
+            return seeded
+        if not self._settings.is_dropped:  # a host finds them with its first trainer
+            self._profile.find_globals(trainer)
+        snapshot = self._profile.snapshot(trainer)
+        covered = set(map(id, snapshot.objects())) - set(map(id, snapshot.shared_objects()))
+        return [_gone if id(reference()) in covered else reference for reference in seeded]
 
     def _files_for(self, step: Step) -> StateFiles:
         settings = self._settings
@@ -302,6 +332,7 @@ class StateKeeper:
     def _restore(self, files: StateFiles) -> bool:
         """Give the trainer the state that the step starts from; return false if that takes a new trainer."""
         kept = files.kept
+        transforms = Transforms(self._first_transforms.references)
         try:
             if self._state is None:
                 self._state = self._new_state()
@@ -312,7 +343,10 @@ class StateKeeper:
             raise
         except Exception as error:
             raise files.unfit(one_line(error)) from error
-        self._current = replace(kept, values=b"")
+        generators = moved_states(kept.generators, kept.device, self._state.device)
+        if loaded := transforms.changed():  # by the trainer's own `load_state_dict`
+            generators = generators | {MONAI: loaded | generators.get(MONAI, {})}
+        self._current = replace(kept, values=b"", generators=generators)
         self._stored_at = files.previous
         return True
 
@@ -344,9 +378,13 @@ class StateKeeper:
 
     def _changed_generators(self) -> States:
         """Return the generators that the next step continues. Secret states must not reach the disk."""
-        if self._profile.keeps_nothing or self._profile.first_states.is_secret or seeds_each_training(self._trainer):
+        if self._profile.keeps_nothing or self._profile.first_states.is_secret:
             return {}
-        return {name: state for name, state in current_states().items() if state != self._first_generators.get(name)}
+        states = {} if seeds_each_training(self._trainer) else current_states()
+        changed = {name: state for name, state in states.items() if state != self._first_generators.get(name)}
+        if transforms := self._first_transforms.changed():
+            changed[MONAI] = transforms
+        return changed
 
     def _capture(self) -> None:
         """Take the state out of the trainer, once in a step, and note whether it has to be written."""
@@ -367,6 +405,8 @@ class StateKeeper:
                 self._give_up(self._files, error)
 
         after = replace(captured or before, generators=generators, since=before.since)
+        if after.has_values or "cuda" in generators:
+            after = replace(after, device=self._state.device)
         if after.since is None and self._carries_over(before, after):
             round_number, _ = self.step
             # An evaluation ends its round, so a state that it leaves first affects the next one.
@@ -389,13 +429,16 @@ class StateKeeper:
         """Return whether later steps may depend on this one. A generator that a training seeds does not count."""
         if self._settings.is_private:  # the answer leaves the client, so it must not depend on the data
             return is_training(self.step) and (self._settings.is_declared or isinstance(self._trainer, Stateful))
-        if self.problem or after.has_values or stores_itself(self._trainer):
+        needs_values = after.has_values and not (self._state and self._state.is_dispensable)
+        if self.problem or needs_values or stores_itself(self._trainer):
             return True
         return is_training(self.step) and (self._settings.is_declared or self._has_drawn(before, after))
 
     def _has_drawn(self, before: Kept, after: Kept) -> bool:
         """Return whether the step has continued a global generator, instead of seeding it."""
         changed = {name for name, state in after.generators.items() if state != before.generators.get(name)}
+        if not self._step_transforms.have_continued():
+            changed.discard(MONAI)
         return bool(changed - self._seeded())
 
     def _give_up(self, files: StateFiles, problem: Exception) -> None:
@@ -410,3 +453,7 @@ class StateKeeper:
     @staticmethod
     def _explained(problem: Exception) -> str:
         return f"the attribute {problem}" if type(problem) is NotStorableError else str(problem)
+
+
+def _gone() -> None:
+    """Act as the weak reference of an object that no longer exists."""

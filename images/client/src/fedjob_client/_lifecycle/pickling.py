@@ -21,23 +21,22 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import pairwise
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.lib.array_utils import byte_bounds
 from typing_extensions import override
 
 from fedjob_client._compat.trainer_attributes import upgrade_objects
-from fedjob_client._lifecycle.fingerprints import Snapshot, is_array, without_callbacks
+from fedjob_client._lifecycle.devices import Move
+from fedjob_client._lifecycle.fingerprints import Snapshot, bytes_of, is_array, without_callbacks
+from fedjob_client._lifecycle.parts import LARGE_BYTES, unchanged_parts
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source
 from fedjob_client.trainer import TrainConfig
 
-LARGE_BYTES: Final = 1 << 16
-"""The size from which an array is too large to be stored once for each client, or to be left as garbage."""
-
 Reference: TypeAlias = str | tuple[str, int, str]
-"""The name of an object; or an attribute, a position among its objects, and the type there."""
+"""The name of an object; or an attribute, a position among its objects or texts, and the type there."""
 
 
 class NotStorableError(Exception):
@@ -61,9 +60,9 @@ def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
     return stream.getvalue()
 
 
-def loads(data: bytes) -> Any:
-    """Undo `dumps`."""
-    unpickler = pickle.Unpickler(io.BytesIO(data))  # noqa: S301 - written by this client, never received
+def loads(data: bytes, move: Move | None = None) -> Any:
+    """Undo `dumps`, for data that this client has written. Tensors of a GPU arrive where ``move`` says."""
+    unpickler = _MovingUnpickler(io.BytesIO(data), move)
     state = unpickler.load()
     upgrade_objects(_created_by(unpickler))  # an earlier release may have stored them
     return state
@@ -112,13 +111,17 @@ def pickled(
 
 
 def unpickled(
-    data: bytes, names: Iterable[str], fresh: Snapshot, renamed: Mapping[str, str] = MappingProxyType({})
+    data: bytes,
+    names: Iterable[str],
+    fresh: Snapshot,
+    renamed: Mapping[str, str] = MappingProxyType({}),
+    move: Move | None = None,
 ) -> dict[str, Any]:
     """Undo `pickled` for a new trainer. Raises any exception if the data do not fit it.
 
     ``renamed`` has the current names of attributes to which the data refer by those of an earlier release.
     """
-    unpickler = _StateUnpickler(io.BytesIO(data), fresh, renamed)
+    unpickler = _StateUnpickler(io.BytesIO(data), fresh, renamed, move)
     values = {name: unpickler.load() for name in names}
     upgrade_objects(_created_by(unpickler))
     return values
@@ -131,7 +134,8 @@ def _created_by(unpickler: pickle.Unpickler) -> Iterable[Any]:
 def _references(fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str]) -> dict[int, Reference]:
     """Return a reference for each object that a new trainer has again, by the object's identity.
 
-    These are all objects of unchanged attributes, and the unchanged leaves of the others, such as a loader's data.
+    These are all objects of unchanged attributes, and the unchanged leaves and large parts of the others, such as a
+    loader's data.
     """
     references: dict[int, Reference] = {}
     for name, before in fresh.prints.items():
@@ -143,12 +147,30 @@ def _references(fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Co
             reusable = [
                 (position, item) for position, item in enumerate(before.objects) if _is_same_leaf(item, fresh, now)
             ]
+            reusable += _unchanged_objects(name, fresh, now)
+            reusable += enumerate(before.texts)
         for position, item in reusable:
             references.setdefault(id(item), (name, position, type(item).__qualname__))
     for name, item in now.attributes.named.items():
         if name in fresh.attributes.named:
             references[id(item)] = name
     return references
+
+
+def _unchanged_objects(name: str, fresh: Snapshot, now: Snapshot) -> list[tuple[int, Any]]:
+    """Return the unchanged objects of a changed attribute with their positions, if storing them would cost much.
+
+    A stored copy is safer, since it does not rely on the constructor giving the same result again.
+    """
+    parts = now.prints[name].parts if name in now.prints else []
+    if not parts:
+        return []
+    lasting = set(map(id, fresh.objects())).intersection(map(id, now.objects()))
+    positions = unchanged_parts(fresh.prints[name].parts, parts, lasting)
+    copied = [parts[position] for position in positions if not _is_same_leaf(parts[position].item, fresh, now)]
+    if sum(part.size + bytes_of(part.item) for part in copied) < LARGE_BYTES:
+        return []
+    return [(earlier, parts[position].item) for position, earlier in positions.items()]
 
 
 def _is_same_leaf(item: Any, fresh: Snapshot, now: Snapshot) -> bool:
@@ -306,11 +328,23 @@ class _StatePickler(pickle.Pickler):
         return NotImplemented
 
 
-class _StateUnpickler(pickle.Unpickler):
+class _MovingUnpickler(pickle.Unpickler):
+    """Creates tensors and generators on the devices of this process."""
+
+    def __init__(self, stream: io.BytesIO, move: Move | None) -> None:
+        super().__init__(stream)
+        self._move = move or Move()
+
+    @override
+    def find_class(self, module: str, name: str, /) -> Any:
+        return self._move.stand_in(module, name, super().find_class(module, name))
+
+
+class _StateUnpickler(_MovingUnpickler):
     """Resolves references to the objects of a new trainer."""
 
-    def __init__(self, stream: io.BytesIO, fresh: Snapshot, renamed: Mapping[str, str]) -> None:
-        super().__init__(stream)
+    def __init__(self, stream: io.BytesIO, fresh: Snapshot, renamed: Mapping[str, str], move: Move | None) -> None:
+        super().__init__(stream, move)
         self._fresh = fresh
         self._renamed = renamed
 
@@ -320,7 +354,9 @@ class _StateUnpickler(pickle.Unpickler):
             return self._fresh.attributes.named[pid]
         stored_name, position, kind = pid
         name = self._renamed.get(stored_name, stored_name)
-        objects = self._fresh.prints[name].objects if name in self._fresh.prints else []
+        objects: list[Any] = []
+        if fingerprint := self._fresh.prints.get(name):
+            objects = fingerprint.texts if kind in ("str", "bytes") else fingerprint.objects
         if position >= len(objects) or type(objects[position]).__qualname__ != kind:
             raise pickle.UnpicklingError(f"the constructor no longer puts the same {kind} into {name}")
         return objects[position]

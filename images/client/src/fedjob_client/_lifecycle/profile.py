@@ -21,7 +21,7 @@ from typing import Any, Final
 from fedjob_client._lifecycle.attributes import attributes_of
 from fedjob_client._lifecycle.fingerprints import ATOMS, Snapshot, is_array
 from fedjob_client._lifecycle.generators import FirstStates
-from fedjob_client._lifecycle.pickling import LARGE_BYTES
+from fedjob_client._lifecycle.parts import LARGE_BYTES
 
 MAX_GARBAGE_BYTES: Final = 32 << 20
 """The bytes of dropped trainers' arrays that may wait for Python's next search for reference cycles."""

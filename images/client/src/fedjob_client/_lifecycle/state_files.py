@@ -49,6 +49,8 @@ class Kept:
     """`values` is the result of ``state_dict``, and `changed` has its keys."""
     since: int | None = None
     """The round in which the client's state began. If the job sees it change, the earlier state was lost."""
+    device: str | None = None
+    """The trainer's device of PyTorch, such as ``cpu`` or ``cuda:1``, if it is known."""
 
     @property
     def has_values(self) -> bool:

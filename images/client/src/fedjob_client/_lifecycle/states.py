@@ -10,6 +10,7 @@ process, and so are not stored, and which attributes are *unstable*: different a
 stored. A *host* is a process with many clients, which drops each trainer after one call.
 """
 
+import logging
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
@@ -20,20 +21,32 @@ from typing_extensions import override
 
 from fedjob_client._compat.trainer_attributes import renamed_since, with_current_names
 from fedjob_client._lifecycle.attributes import attributes_of, put_back
+from fedjob_client._lifecycle.devices import Move, device_of
 from fedjob_client._lifecycle.fingerprints import Snapshot
+from fedjob_client._lifecycle.loop_traces import LoopTraces
 from fedjob_client._lifecycle.pickling import NotStorableError, dumps, loads, pickled, unpickled
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import NOTHING, Kept
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.trainer import Stateful
+from fedjob_protocol._codes.errors import shortened
 
 MAX_VERIFIED_BYTES: Final = 64 << 20
 """A larger state is not read back as a test, since there may be no memory for a second copy."""
+NOTABLE_BYTES: Final = 64 << 20
+"""The log names an inferred state of this size, since its user may not know of it."""
+
+_log = logging.getLogger(__name__)
 
 
 class TrainerState:
     """The state of a trainer that has none."""
+
+    device: str | None = None
+    """The trainer's device after its constructor."""
+    is_dispensable = False
+    """True if the next training does not depend on the values of the last capture."""
 
     def restore(self, kept: Kept) -> None:
         """Give a new trainer a stored state. Raises any exception if that does not fit."""
@@ -64,13 +77,18 @@ class ExplicitState(TrainerState):
     def __init__(self, trainer: Stateful, profile: TrainerProfile) -> None:
         self._trainer = trainer
         self._profile = profile
+        self.device = device_of(trainer)
         self._digest: bytes | None = None
 
     @override
     def restore(self, kept: Kept) -> None:
         self._digest = None
         if kept.is_explicit:
-            self._trainer.load_state_dict(loads(kept.values))
+            move = Move(kept.device, self.device)
+            state = loads(kept.values, move)
+            if move.is_needed:
+                state = move.placed(state, like=self._own_values())
+            self._trainer.load_state_dict(state)
         elif kept.has_values:  # the class became Stateful while its job was stopped
             InferredState(self._trainer, self._profile, is_dropped=False).restore(kept)
 
@@ -96,6 +114,12 @@ class ExplicitState(TrainerState):
         # `load_state_dict` is never given an empty state, so only a trainer that still has none can stay.
         return not kept.has_values and not self._trainer.state_dict()
 
+    def _own_values(self) -> Mapping[str, Any]:
+        try:
+            return self._trainer.state_dict()
+        except Exception:  # noqa: BLE001 - it may need what only a training or `load_state_dict` creates
+            return {}
+
 
 class InferredState(TrainerState):
     """The attributes that differ from those after the constructor. ``is_dropped``: the trainer serves one call."""
@@ -105,10 +129,12 @@ class InferredState(TrainerState):
     def __init__(self, trainer: Any, profile: TrainerProfile, *, is_dropped: bool) -> None:
         self._trainer = trainer
         self._profile = profile
+        self.device = device_of(trainer)
         self._is_dropped = is_dropped
         self._digests: dict[str, object] | None = None
         """The digests of the attributes at the last capture."""
         self._is_verified = False
+        self._traces = LoopTraces(trainer)
 
     @override
     def restore(self, kept: Kept) -> None:
@@ -133,20 +159,28 @@ class InferredState(TrainerState):
                 return position in kept.shared[name]
             return profile.is_shared(item)
 
-        fresh = Snapshot(attributes_of(self._trainer), is_shared)
+        fresh = Snapshot(attributes_of(self._trainer), is_shared, with_parts=True)
         self._fresh = fresh
         profile.watch(fresh)  # so that its large arrays are freed in time
         if kept.has_values:
-            values = unpickled(kept.values, kept.changed, fresh, renamed)
+            move = Move(kept.device, self.device)
+            values = unpickled(kept.values, kept.changed, fresh, renamed, move)
+            if move.is_needed:
+                existing = [*fresh.attributes.named.values(), *fresh.objects()]
+                values = move.placed(values, like=fresh.attributes.values, existing=existing)
             put_back(self._trainer, fresh.attributes, values, kept.removed)
+            self._traces.remove()  # releases up to 0.3 have stored some
             self._is_verified = True
 
     @override
     def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
         fresh = self._fresh
         profile = self._profile
+        self._traces.remove()
         now = self._snapshot()
         kept = self._differences(now)
+        changed = {name: now.attributes.values[name] for name in kept.changed}
+        self.is_dispensable = not kept.removed and self._traces.are_settings(changed)
         before = self._digests
         self._digests = None if self._is_dropped else now.digests()
         if if_changed and before is not None and before == self._digests:
@@ -158,6 +192,14 @@ class InferredState(TrainerState):
         if self._is_dropped:
             profile.remember(arrays)  # if one turns up in a later trainer, it is shared
         self._verify(values, kept.changed)
+        if len(values) >= NOTABLE_BYTES and profile.is_first_warning("size"):
+            remedy = "fill caches in the constructor, or inherit from Stateful to name what the trainer keeps"
+            _log.warning(
+                "storing %d MiB for %s; if that is not needed, %s",
+                len(values) >> 20,
+                shortened(kept.changed, 5),
+                remedy,
+            )
         shared = {name: fingerprint.shared for name, fingerprint in fresh.prints.items()}
         return replace(kept, values=values, shared=shared)
 

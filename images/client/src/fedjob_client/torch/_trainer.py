@@ -36,6 +36,7 @@ from fedjob_client.torch._determinism import reproducible as reproducible  # noq
 from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
 from fedjob_client.torch._difference import TensorSnapshot
 from fedjob_client.torch._internals import Feature, require
+from fedjob_client.torch._late_adapters import refusing_adapters
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
 from fedjob_client.torch._pictures import Pictures
@@ -310,7 +311,8 @@ class TorchTrainer:
             self.model.train()
             constants = fates.constants_of(self.model, self._fedjob_fates)
             watched_fit = self._fedjob_scratch_buffers.watched(self, fit)
-            count, metrics, sizes = self.__hooked_fit(watched_fit, config, tensors)
+            with refusing_adapters(self):
+                count, metrics, sizes = self.__hooked_fit(watched_fit, config, tensors)
             changed = fates.changed_constants(self.model, self._fedjob_fates, constants)
             if self._fedjob_only_reads_params("train"):  # then no code of a subclass follows, which may need gradients
                 torch.nn.Module.zero_grad(self.model)  # frees memory for the difference
