@@ -57,7 +57,7 @@ INSTALL = $(if $(UV),$(UV) pip install --python $(1)/bin/python,$(1)/bin/python 
 CREATE = $(if $(UV),$(UV) venv --quiet --seed --allow-existing --python $(or $(PYTHON),$(if $(INTEL_MAC),3.13,3.14)),$(PYTHON) -m venv)
 
 ##@ Use it
-.PHONY: help demo lab images image-cuda image-torch run
+.PHONY: help demo lab images image-cuda image-torch image-torch-cpu run
 help: ## Show this help
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
@@ -67,7 +67,7 @@ demo: $(VENV)/.run ## Set everything up and run a federated job: 5 clients, 20 r
 lab: $(VENV)/.run ## Start three clients (8001-8003) and an aggregator (9000) to talk to with curl
 	@$(BIN)/fedjob lab $(ARGS)
 
-images: $(if $(filter 1,$(TORCH)),image-torch) ## Build the images of operator, client, aggregator and server; TORCH=1 adds client-torch; REGISTRY=registry.example.org/me names yours (needs docker)
+images: $(if $(filter 1,$(TORCH)),image-torch image-torch-cpu) ## Build the images of operator, client, aggregator and server; TORCH=1 adds both with PyTorch; REGISTRY=registry.example.org/me names yours (needs docker)
 	@for program in operator images/client images/aggregator images/server; do \
 	  $(DOCKER_BUILD) $(call PUSH_FLAGS,$${program#images/}) \
 	    --file $$program/Dockerfile $$(test $$program != images/client || echo --target client) \
@@ -78,6 +78,9 @@ image-cuda: ## Build the client's image for NVIDIA GPUs: client-cuda (needs dock
 
 image-torch: ## Build the client's image with PyTorch and the GPU kernels: client-torch (needs docker)
 	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-torch) --file images/client/Dockerfile --build-arg SKIP_CLIENT_CUDA=1 --target client-torch --tag $(REGISTRY)/client-torch:$(TAG) .
+
+image-torch-cpu: ## Build the client's image with PyTorch but without CUDA: client-torch-cpu (needs docker)
+	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-torch-cpu) --file images/client/torch-cpu.Dockerfile --tag $(REGISTRY)/client-torch-cpu:$(TAG) .
 
 run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconfig
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
@@ -228,7 +231,7 @@ release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/relea
 
 release-images: ## Build and push all images, with SBOM and provenance; REGISTRY=… (needs docker buildx)
 	mkdir -p build
-	$(MAKE) --no-print-directory images image-cuda image-torch PUSH=1
+	$(MAKE) --no-print-directory images image-cuda image-torch image-torch-cpu PUSH=1
 
 release-sign: ## Sign every image that release-images pushed (needs cosign)
 	for file in build/*.json; do image=$$(basename "$$file" .json); digest=$(call DIGEST,$$image); \

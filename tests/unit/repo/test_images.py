@@ -15,12 +15,14 @@ from tests.support.repository import ROOT
 
 FILES = {
     "client": "images/client/Dockerfile",
+    "client-torch-cpu": "images/client/torch-cpu.Dockerfile",
     "aggregator": "images/aggregator/Dockerfile",
     "operator": "operator/Dockerfile",
     "server": "images/server/Dockerfile",
 }
 PORTS = {"client": CLIENT_PORT, "aggregator": AGGREGATOR_PORT, "operator": HEALTH_PORT}
 each_image = pytest.mark.parametrize("image", FILES)
+each_program = pytest.mark.parametrize("image", ["client", "aggregator", "operator", "server"])
 
 
 def instructions(image):
@@ -73,7 +75,7 @@ def test_packages_are_installed_by_hash_and_programs_without_dependencies(image)
         assert "--require-hashes -r requirements/image-" in command or "--no-deps --no-index" in command
 
 
-@each_image
+@each_program
 def test_the_runtime_stage_only_copies_and_runs_as_the_pod_user(image):
     stage = runtime_stage(image)
     copies = [argument for name, argument in stage if name == "COPY"]
@@ -88,7 +90,7 @@ def test_the_runtime_stage_only_copies_and_runs_as_the_pod_user(image):
     assert "HOME=/home/fedjob" in environment
 
 
-@each_image
+@each_program
 def test_libraries_are_pruned_before_the_runtime_stage_copies_them(image):
     assert stages(image)["packages"][-1] == ("RUN", "/opt/fedjob/bin/python prune.py /opt/fedjob")
 
@@ -135,6 +137,24 @@ def test_the_torch_image_has_the_tested_pytorch_below_our_programs():
     steps = stages("client")["runtime"] + stages("client")["client-torch"]
     assert "RUN" not in dict(steps[steps.index(("COPY", "--from=programs /build/programs /opt/fedjob")) :])
     assert dict(steps)["USER"] == "10001:10001"
+
+
+def test_the_image_without_cuda_runs_like_the_client():
+    def settings(image):
+        words = [(name, word) for name, text in runtime_stage(image) if name != "LABEL" for word in text.split()]
+        return [(name, word) for name, word in words if name != "FROM" and "nvidia" not in word.lower()]
+
+    assert settings("client-torch-cpu") == settings("client")
+
+
+def test_the_image_without_cuda_has_the_other_libraries_of_the_torch_image():
+    from_pip, with_cuda = pins("image-client-torch-cpu"), pins("image-client-torch")
+    lines = (ROOT / "requirements/image-client-torch-cpu.conda").read_text(encoding="utf-8").splitlines()
+    from_conda = {line.split()[0].replace("pytorch", "torch") for line in lines}
+    for_gpus = {name for name in {*with_cuda, *from_conda} if re.search("cuda|nvidia|triton", name)}
+    assert from_pip.items() <= with_cuda.items()
+    assert with_cuda.keys() - from_pip.keys() - from_conda == for_gpus
+    assert not from_conda & from_pip.keys()
 
 
 def test_gpu_packages_are_the_client_packages_plus_the_kernel_compiler():
