@@ -23,7 +23,8 @@ from fedjob_protocol.declaration import (
     ServerLearningRate,
     either,
 )
-from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole
+from fedjob_protocol.training import Precision
+from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole, is_absent
 
 
 class TreeParameters(Message):
@@ -143,6 +144,8 @@ class LoraParameters(Message):
     """An adapter's output is multiplied by alpha / rank."""
     targets: Annotated[tuple[LayerName, ...], Field(min_length=1, max_length=64)] | None = None
     """Ends of the names of the layers that get adapters, such as ``q_proj``. Default: all that can."""
+    base_type: Precision | None = Field(default=None, exclude_if=is_absent)
+    """Keep the frozen base in BFloat16 or Float16, which halves its memory. Default: float32."""
 
 
 class PretrainedParameters(Message):
