@@ -126,6 +126,10 @@ class _LightningRounds:
         # Their checkpoints would hold one client's model.
         trainer.callbacks = [each for each in trainer.callbacks if each not in trainer.checkpoint_callbacks]
 
+    def on_fit_start(self, trainer: Any, _module: Any) -> None:
+        if trainer.ckpt_path is not None:  # it is not known in `setup`
+            refusals.refuse([f"ckpt_path {refusals.RESUMES}"])
+
     def on_train_epoch_start(self, trainer: Any, _module: Any) -> None:
         if trainer.should_stop:
             raise refusals.stopped()
@@ -160,8 +164,6 @@ class _LightningRounds:
     def _join(self) -> Pacer:
         trainer = self._trainer
         refusals.refuse(refusals.of_optimizers(trainer.optimizers))
-        if getattr(trainer, "val_check_batch", 1) is None:
-            refusals.refuse(["val_check_interval is a time, so no two runs would be equal; give it in batches"])
         loaders = _loaders(trainer.fit_loop)
         limits = [trainer.num_training_batches] * len(loaders)
         examples = _count_examples(loaders, limits, trainer.world_size, "training")

@@ -100,8 +100,8 @@ def of_lightning(library: ModuleType, trainer: Any) -> Iterator[str]:
                 yield f"{type(callback).__name__} {problem}"
         if isinstance(callback, library.callbacks.Timer) and callback.time_remaining() is not None:
             yield f"max_time {STOPS}"
-    if trainer.ckpt_path is not None:
-        yield f"ckpt_path {RESUMES}"
+    if getattr(trainer, "_val_check_time_interval", None):
+        yield "val_check_interval is a time, so no two runs would be equal; give it in batches"
     if trainer.fast_dev_run:
         yield "fast_dev_run would train on a few batches only; remove it, and test with `fedjob try`"
     if trainer.reload_dataloaders_every_n_epochs:

@@ -1,0 +1,108 @@
+"""Run a script's function in this process, with the real loop of `script.rounds` and a list of steps as its client."""
+
+import gc
+import os
+from contextlib import ExitStack, closing, suppress
+
+import pytest
+
+from fedjob_client import _library_seeds
+from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
+from fedjob_client.script import _context, _session
+from fedjob_client.trainer import ClientContext
+from fedjob_protocol.config import DataConfig, Device, ModelConfig
+
+
+class Killed(BaseException):
+    """Ends a script after its last step."""
+
+
+class OneClientJob:
+    """A job whose global model is its one client's. It outlasts the runs of the script, as a job outlasts a kill."""
+
+    def __init__(self, **training):
+        self.training = training
+        self.models = {}
+        self.kept = {0: {}}
+        self.results = {}
+        self.evaluations = {}
+
+    def run(self, script, steps):
+        """Start the script, and go through steps such as ``"t1 e1"``: train round 1, and evaluate its model."""
+        client = ClientContext(
+            index=1,
+            name="sites-1",
+            group="sites",
+            seed=0,
+            model=ModelConfig(name="own"),
+            data=DataConfig(name="own"),
+            device=Device.CPU,
+        )
+        launch = Launch(context=client, clients=2, folders=(), client_pid=os.getppid())
+        link = _Link(self._requests(steps.split()))
+        job_rounds = _session.job_rounds
+        with pytest.MonkeyPatch.context() as patch, ExitStack() as stack, suppress(Killed):
+            gc.freeze()  # each step searches all objects, most of which belong to imported modules
+            stack.callback(gc.unfreeze)
+            # A loop that an error has left in a round still has hooks on all optimizers.
+            patch.setattr(_session, "job_rounds", lambda *given: stack.enter_context(closing(job_rounds(*given))))
+            for name, value in launch.variables().items():
+                patch.setenv(name, value)
+            patch.setattr(_context, "launch", _context.launch.__wrapped__)
+            patch.setattr(_session, "launch", _context.launch)
+            patch.setattr(_session, "link", lambda: link)
+            patch.setattr(_library_seeds, "_seeding", None)
+            script()
+            pytest.fail("the script has ended by itself")
+        return self
+
+    def _requests(self, steps):
+        yield None  # the script is ready
+        self.models.setdefault(0, (yield Initialize()))
+        for step in steps:
+            number = int(step[1:])
+            if step.startswith("e"):
+                self.evaluations[number] = yield self._request(number, number, None)
+                continue
+            result = yield self._request(number, number - 1, {"round": number, "seed": 100 * number, **self.training})
+            self.results[number] = result
+            self.kept[number] = result.kept
+            start = self.models[number - 1]
+            self.models[number] = {name: start[name] + change for name, change in result.change.delta.items()}
+        raise Killed
+
+    def _request(self, number, base, training):
+        params = {name: array.copy() for name, array in self.models[base].items()}
+        return StepRequest(round=number, params=params, training=training, kept=dict(self.kept[base]), columns=())
+
+    def outcome(self):
+        """Return all models, bit by bit, and the metrics of the trainings."""
+        models = [{name: array.tobytes() for name, array in model.items()} for model in self.models.values()]
+        return models, [result.metrics for result in self.results.values()]
+
+
+class _Link:
+    has_loop = False
+
+    def __init__(self, requests):
+        self._requests = requests
+        self._answer = next(requests)
+
+    def send(self, answer):
+        self._answer = answer
+
+    def receive(self):
+        return self._requests.send(self._answer)
+
+    def fail(self, error):
+        raise error
+
+
+def assert_restarts_change_nothing(script, **training):
+    """Compare three rounds with the same after restarts, repetitions and evaluations; return the disturbed job."""
+    calm = OneClientJob(**training).run(script, "t1 t2 t3")
+    disturbed = OneClientJob(**training).run(script, "e0 t1 t1 t2").run(script, "t2 e2 t3 t3 e3")
+    assert disturbed.outcome() == calm.outcome()
+    models, _ = calm.outcome()
+    assert models[2] != models[3]
+    return disturbed

@@ -1,0 +1,191 @@
+"""`script.federate` with the trainers of transformers and TRL."""
+
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+import transformers as hf
+from transformers.trainer_callback import ExportableState
+
+from fedjob_client import script
+from fedjob_client.errors import TrainerError
+from tests.adapters.driven_scripts import OneClientJob, assert_restarts_change_nothing
+from tests.adapters.tiny_bases import texts, write_base
+
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")  # advice about workers and pinned memory
+
+ROWS = [{"x": row[:3], "labels": row[3:]} for row in torch.randn(14, 4, generator=torch.Generator().manual_seed(0))]
+
+
+@pytest.fixture(autouse=True)
+def _own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_DISABLE_TELEMETRY", True)
+
+
+class Net(torch.nn.Linear):
+    def __init__(self, dropout):
+        super().__init__(3, 1)
+        self.dropout = torch.nn.Dropout(dropout)
+
+    def forward(self, x, labels):
+        scores = super().forward(self.dropout(x))
+        return {"loss": (scores - labels).square().mean(), "logits": scores}
+
+
+class Nudge(hf.TrainerCallback, ExportableState):
+    """Makes the model depend on the trainer's counters, and on one of its own."""
+
+    steps = 0
+
+    def on_step_end(self, args, state, control, model, **_):
+        self.steps += 1
+        model.bias.data += 0.01 * (state.epoch + state.global_step + state.num_train_epochs + self.steps)
+
+    def state(self):
+        return {"args": {}, "attributes": {"steps": self.steps}}
+
+
+class Stopper(hf.TrainerCallback):
+    def on_step_end(self, args, state, control, **_):
+        control.should_training_stop = True
+
+
+class Stream(torch.utils.data.IterableDataset):
+    def __iter__(self):
+        return iter(ROWS)
+
+
+def train(*, dropout=0.2, callbacks=(Nudge,), change=None, checkpoint=None, **settings):
+    """Train on ten examples, in five batches."""
+    torch.manual_seed(0)
+    usual = {"per_device_train_batch_size": 2, "learning_rate": 0.1, "num_train_epochs": 6, "logging_steps": 2}
+    args = hf.TrainingArguments("output", use_cpu=True, disable_tqdm=True, **usual | settings)
+    trainer = hf.Trainer(Net(dropout), args, train_dataset=ROWS[:10], eval_dataset=ROWS[10:], callbacks=list(callbacks))
+    script.federate(trainer)
+    if change:
+        change(trainer)
+    trainer.train(resume_from_checkpoint=checkpoint)
+    return trainer
+
+
+def test_one_client_trains_and_evaluates_as_the_script_does_alone():
+    own = partial(train, dropout=0, gradient_accumulation_steps=2, warmup_steps=2)
+    job = OneClientJob(epochs=2).run(own, "t1 t2 t3 e3")
+    assert list(Path("output").rglob("*")) == [Path("output/sites-1")]
+    alone = own()
+    for name, value in alone.model.state_dict().items():
+        np.testing.assert_allclose(job.models[3][name], value, rtol=1e-5, atol=1e-6)
+    losses = [result.metrics["loss"] for result in job.results.values()]
+    assert np.mean(losses) == pytest.approx(alone.state.log_history[-1]["train_loss"], rel=1e-5)
+    assert job.evaluations[3].metrics == {"loss": pytest.approx(alone.evaluate()["eval_loss"], rel=1e-5)}
+    assert (job.results[3].num_examples, job.evaluations[3].num_examples) == (10, 4)
+
+
+def with_scaler(trainer):
+    """Use the scaler of a GPU. It starts so high that steps are skipped."""
+    trainer.accelerator.scaler = torch.amp.GradScaler("cpu", init_scale=2.0**127, backoff_factor=2.0**-125)
+
+
+@pytest.mark.parametrize(
+    ("training", "settings"),
+    [
+        ({"local_steps": 4}, {"gradient_accumulation_steps": 2, "eval_strategy": "steps", "eval_steps": 3}),
+        pytest.param({"epochs": 2, "proximal_mu": 0.1}, {"change": with_scaler}, marks=pytest.mark.slow),
+        pytest.param({}, {"dataloader_num_workers": 1, "dataloader_persistent_workers": True}, marks=pytest.mark.slow),
+    ],
+    ids=["steps", "scaler", "workers"],
+)
+def test_a_restart_changes_nothing(training, settings):
+    assert_restarts_change_nothing(partial(train, **settings), **training)
+
+
+def test_the_schedule_continues_and_its_end_is_an_error():
+    job = OneClientJob(local_steps=3)
+    with pytest.raises(TrainerError, match=r"outlasts.*raise num_train_epochs.*9 of 10 steps are done"):
+        job.run(partial(train, num_train_epochs=2), "t1 t2 t3 t4")
+    assert [result.metrics["learning_rate"] for result in job.results.values()] == pytest.approx([0.1, 0.07, 0.04])
+
+
+def test_a_constant_rate_has_no_end():
+    job = OneClientJob().run(partial(train, max_steps=2, lr_scheduler_type="constant"), "t1 t2")
+    assert job.results[2].metrics["learning_rate"] == 0.1
+
+
+def test_a_warm_up_may_begin_at_zero():
+    job = OneClientJob(local_steps=1).run(partial(train, warmup_steps=2), "t1 t2")
+    assert [result.metrics["learning_rate"] for result in job.results.values()] == [0, 0.05]
+
+
+def having(**attributes):
+    return {"change": lambda trainer: vars(trainer).update(attributes)}
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        (having(is_deepspeed_enabled=True), "DeepSpeed"),
+        (having(is_fsdp_enabled=True), "FSDP"),
+        ({"checkpoint": True, "auto_find_batch_size": True}, "resume_from_checkpoint.*auto_find_batch_size"),
+        ({"callbacks": [hf.EarlyStoppingCallback]}, "EarlyStoppingCallback.*spec.stop"),
+        ({"callbacks": [Stopper]}, "asked to end the training"),
+        ({"load_best_model_at_end": True, "eval_strategy": "steps"}, "load_best_model_at_end"),
+        ({"learning_rate": 0.0}, "not above 0 in any step of round 1"),
+        ({"train_sampling_strategy": "sequential"}, "skip the same examples"),
+        ({"max_steps": 9, **having(train_dataset=Stream())}, "no dataset with a length"),
+    ],
+)
+def test_a_setting_that_cannot_work_is_refused(settings, message):
+    job = OneClientJob(local_steps=2)
+    with pytest.raises(TrainerError, match=message):
+        job.run(partial(train, **settings), "t1")
+    assert not job.results
+
+
+def test_another_object_is_refused():
+    with pytest.raises(TypeError, match=r"got a Net.*script\.rounds"):
+        OneClientJob().run(lambda: script.federate(Net(0)), "t1")
+
+
+def tune(method, base, **settings):
+    """Train with LoRA, and with the defaults of TRL."""
+    trl = pytest.importorskip("trl")
+    words, _ = texts(12)
+    columns = {
+        "SFT": {"text": words},
+        "DPO": {"prompt": words, "chosen": ["yes"] * 12, "rejected": ["no"] * 12},
+        "GRPO": {"prompt": words[:3]},
+    }
+    data = pytest.importorskip("datasets").Dataset.from_dict(columns[method])
+    others = {}
+    if method == "GRPO":
+        others["reward_funcs"] = lambda completions, **_: [float(sum(map(ord, each))) for each in completions]
+        settings["max_completion_length"] = 2
+    hf.set_seed(0)
+    trainer = getattr(trl, f"{method}Trainer")(
+        str(base),
+        args=getattr(trl, f"{method}Config")(use_cpu=True, disable_tqdm=True, **settings),
+        train_dataset=data,
+        eval_dataset=data,
+        peft_config=pytest.importorskip("peft").LoraConfig(),
+        **others,
+    )
+    script.federate(trainer)
+    trainer.train()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["SFT", "DPO", "GRPO"])
+def test_trl_sends_only_the_adapter_and_survives_restarts(method, tmp_path):
+    job = assert_restarts_change_nothing(partial(tune, method, write_base("llama", tmp_path / "base")))
+    assert all("lora_" in name for name in job.models[3])
+    assert "loss" in job.evaluations[3].metrics
+    assert not job.evaluations[3].metrics.keys() & {"runtime", "num_tokens", "epoch"}
+
+
+@pytest.mark.slow
+def test_completions_may_not_outlast_a_step(tmp_path):
+    with pytest.raises(TrainerError, match="completions would be reused"):
+        OneClientJob().run(partial(tune, "GRPO", write_base("llama", tmp_path / "base"), num_iterations=2), "t1")
