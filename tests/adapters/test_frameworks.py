@@ -52,12 +52,13 @@ def own_loss(library, net, client):
 
 @pytest.mark.parametrize(("place", "library"), list(enumerate(["transformers", "lightning", "keras"])))
 def test_a_recipe(place, library, tmp_path, monkeypatch, request):
-    client, loading = blocks(GUIDE, "python")[2 * place : 2 * place + 2]
+    recipes = blocks(GUIDE, "python")[-6:]
+    client, loading = recipes[2 * place : 2 * place + 2]
     assert library in client
-    for name, text in {"client.py": client, "loading.py": loading, "job.yaml": blocks(GUIDE, "yaml")[0]}.items():
+    for name, text in {"client.py": client, "loading.py": loading, "job.yaml": blocks(GUIDE, "yaml")[-1]}.items():
         (tmp_path / name).write_text(text, encoding="utf-8")
     write_data(tmp_path)
-    done = fedjob(*blocks(GUIDE, "sh")[0].split()[1:], cwd=tmp_path, timeout=270)
+    done = fedjob(*blocks(GUIDE, "sh")[-1].split()[1:], cwd=tmp_path, timeout=270)
     assert done.returncode == 0, done.stdout + done.stderr
     run = Folder(tmp_path / "run")
     assert not run.document()["status"].get("warnings")
