@@ -233,3 +233,34 @@ def test_a_base_that_lacks_weights_is_refused(tmp_path):
 def test_examples_of_another_kind_are_refused_at_once(base, name, data, message):
     with pytest.raises(DataError, match=message):
         trainer_of(name, data, base=base("gpt2"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "kind"), [(IMAGE, "timm"), (IMAGE, "vit"), (TEXT, "bert"), (LANGUAGE, "gpt2"), (LANGUAGE, "llama")]
+)
+def test_a_base_of_16_bits_trains_float32_adapters_and_exports_them_unrounded(base, tmp_path, name, kind):
+    items, labels = (tiny_bases.pictures if name == IMAGE else tiny_bases.texts)(12)
+    data = dataset(items, None if name == LANGUAGE else labels)
+    parameters = {"base": base(kind)} | ({"imageSize": 40} if kind == "timm" else {})
+    trainer = trainer_of(name, data, lora={"baseType": "BFloat16"}, **parameters)
+    frozen = [item for item in trainer.model.parameters() if item.ndim > 1 and not item.requires_grad]
+    assert {item.dtype for item in frozen} == {torch.bfloat16}
+    assert {item.dtype for item in trainer._fedjob_tensors().values()} == {torch.float32}
+    params, _ = trained(trainer, epochs=3)
+    loss = trainer.evaluate(params, EVALUATION)["loss"]
+    assert loss < trainer.evaluate(trainer.init(0), EVALUATION)["loss"]
+    assert len(trainer.predict(params, items[:1])) == 1
+
+    trainer.save_pretrained(params, tmp_path, NAMES)
+    exported = getattr(transformers, trainer.auto_class).from_pretrained(tmp_path)
+    assert exported.dtype == torch.float32
+    batch = {key: value for key, value in trainer._batch(items).items() if key != "labels"}
+    assert torch.allclose(exported(**batch).logits, trainer.model.float()(**batch).logits, atol=5e-3)
+    in_32_bits = trainer_of(name, data, lora={}, **parameters)
+    assert in_32_bits.evaluate(params, EVALUATION)["loss"] == pytest.approx(loss, abs=0.05)
+
+
+def test_an_encoder_of_16_bits_is_no_language_model(base):
+    with pytest.raises(SettingsError, match="as an encoder does"):
+        trainer_of(LANGUAGE, dataset(["abc"]), base=base("bert"), lora={"baseType": "BFloat16"})

@@ -1,6 +1,8 @@
 """One client on several ranks, with gloo on the CPU. Tests that end a rank come last, since a new one takes seconds."""
 
 import ipaddress
+import pickle
+from typing import NamedTuple
 
 import numpy as np
 import psutil
@@ -34,6 +36,20 @@ def flat(update):
     return np.concatenate([array.ravel() for array in update.delta.values()])
 
 
+class Pair(NamedTuple):
+    x: torch.Tensor
+    y: torch.Tensor
+
+
+def test_the_parts_of_a_named_tuple_keep_their_class_if_a_rank_can_import_it():
+    class Local(Pair):
+        pass
+
+    for given, sent in ((Pair, Pair), (Local, list)):
+        parts = parts_of(given(torch.ones(4), torch.ones(4)), 2, lambda batch: len(batch[0]), min_rows=1)
+        assert [type(part) for part in pickle.loads(pickle.dumps(parts))] == [sent, sent]
+
+
 def test_three_ranks_take_the_steps_of_a_plain_loop_and_see_each_example_once(tmp_path, monkeypatch):
     plain = Net(a_context())
     plain.load(params := plain.init(1))
@@ -64,6 +80,7 @@ def test_three_ranks_take_the_steps_of_a_plain_loop_and_see_each_example_once(tm
         {"epochs": 1, "local_steps": 1},
         {"epochs": 1, "local_steps": 3, "batch_size": 5, "gradient_accumulation": 3},
         {"proximal_mu": 0.5},
+        {"max_grad_norm": 0.3, "gradient_accumulation": 2},
         {"correction": {"0.bias": np.ones(8, np.float32), "rare.bias": np.ones(3, np.float32)}},
         {"optimizer": {"name": "AdamW", "parameters": {"weightDecay": 0.1}}},
         {"mixed_precision": "BFloat16"},

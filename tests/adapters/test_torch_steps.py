@@ -1,4 +1,4 @@
-"""Mixed precision and gradient accumulation in the default loop of `TorchTrainer`."""
+"""Mixed precision, gradient accumulation and clipping in the default loop of `TorchTrainer`."""
 
 import numpy as np
 import pytest
@@ -33,7 +33,9 @@ def flat(update):
     return np.concatenate([array.ravel() for array in update.delta.values()])
 
 
-@pytest.mark.parametrize("settings", [{}, {"proximal_mu": 0.5}, {"optimizer": {"name": "Adam"}}, {"correction": {}}])
+@pytest.mark.parametrize(
+    "settings", [{}, {"proximal_mu": 0.5}, {"optimizer": {"name": "Adam"}}, {"correction": {}}, {"max_grad_norm": 0.1}]
+)
 @pytest.mark.parametrize(("size", "batches"), [(3, 3), (4, 2), (5, 100)])
 def test_accumulated_batches_step_like_one_large_batch(size, batches, settings):
     whole = trained(batch_size=size * batches, **settings)
@@ -68,6 +70,65 @@ def test_the_scaled_loss_leaves_the_proximal_term_as_it_is():
     np.testing.assert_allclose(
         flat(trained(mixed_precision="Float16", **settings)), flat(trained(**settings)), atol=2e-4
     )
+
+
+@pytest.mark.parametrize("mu", [0, 2])
+@pytest.mark.parametrize("precision", [None, "Float16"])
+def test_clipping_equals_pytorch_s_on_the_unscaled_gradient_without_the_proximal_term(precision, mu):
+    trainer = Net(a_context())
+    params = trainer.init(1)
+    trainer.load(params)
+    optimizer = torch.optim.SGD(trainer.model.parameters(), 0.1)
+    scaler = torch.amp.GradScaler("cpu", init_scale=1024, enabled=bool(precision))
+    norms = []
+    for x, y in 2 * list(trainer.make_loader("train", 4)):
+        optimizer.zero_grad()
+        with torch.autocast("cpu", torch.float16, enabled=bool(precision)):
+            loss = nn.functional.cross_entropy(trainer.model(x), y)
+        scaler.scale(loss).backward()
+        scaler.unscale_(optimizer)
+        norms.append(nn.utils.clip_grad_norm_(trainer.model.parameters(), 0.8))
+        for name, value in trainer.model.named_parameters():
+            value.grad.add_(value.detach() - torch.from_numpy(params[name]), alpha=mu)
+        scaler.step(optimizer)
+        scaler.update()
+    assert min(norms) < 0.8 < max(norms)
+    update = trained(batch_size=4, mixed_precision=precision, max_grad_norm=0.8, proximal_mu=mu)
+    for name, value in trainer.model.state_dict().items():
+        np.testing.assert_array_equal(update.delta[name], value.numpy() - params[name])
+
+
+class Sparse(Net):
+    def make_model(self):
+        return nn.Sequential(nn.Embedding(3, 4, sparse=True), nn.Linear(4, 3))
+
+    def forward(self, batch):
+        return self.model(batch[1]), batch[1]
+
+
+class OnlyTheHead(Net):
+    def make_optimizer(self, parameters, config):
+        return super().make_optimizer(self.model[2].parameters(), config)
+
+
+@pytest.mark.parametrize("kind", [Net, Sparse, OnlyTheHead])
+def test_a_clipped_step_has_the_length_of_the_limit(kind):
+    update = trained(kind, local_steps=1, learning_rate=1, max_grad_norm=0.01)
+    assert np.linalg.norm(flat(update)) == pytest.approx(0.01, rel=1e-3)
+
+
+class OwnLoop(Net):
+    def fit(self, config):
+        return 1, {}
+
+
+@pytest.mark.parametrize(("kind", "unread"), [(Net, []), (OwnLoop, ["max_grad_norm"])])
+def test_a_loop_that_does_not_clip_is_noticed(kind, unread):
+    trainer = kind(a_context())
+    config = TrainConfig(round=1, max_grad_norm=1)
+    reads = set()
+    trainer.train(trainer.init(1), WatchedConfig.of(config, reads))
+    assert unread_training(config, reads) == unread
 
 
 class Steep(Net):

@@ -1,6 +1,7 @@
 """Clients of a `TorchTrainer` that train together: against the real loop, and in any company."""
 
 from dataclasses import replace
+from typing import NamedTuple
 
 import numpy as np
 import pytest
@@ -29,6 +30,8 @@ SETTINGS = {
     "steps": {"local_steps": 4},
     "accumulation": {"gradient_accumulation": 2, **sgd(momentum=0.9, weightDecay=0.1)},
     "accumulated steps": {"gradient_accumulation": 3, "local_steps": 3, "proximal_mu": 1.0},
+    "clipping": {"max_grad_norm": 1.0},
+    "accumulated clipping": {"max_grad_norm": 0.2, "gradient_accumulation": 2, "proximal_mu": 1.0, "correction": {}},
     "correction": {"correction": {}, **sgd(momentum=0.5)},
 }
 
@@ -203,3 +206,20 @@ def test_new_tensors_are_on_the_trainer_s_device(settings, monkeypatch):
         found = together.train(lanes)
     for name, array in found.deltas.items():
         np.testing.assert_array_equal(array, [update.delta[name] for update in expected.values()])
+
+
+class Pair(NamedTuple):
+    x: torch.Tensor
+    y: torch.Tensor
+
+
+class Named(ZOO["dense"]):
+    def make_loader(self, split, batch_size, generator=None):
+        return [Pair(*batch) for batch in super().make_loader(split, batch_size, generator)]
+
+    def forward(self, batch):
+        return self.model(batch.x), batch.y
+
+
+def test_a_named_tuple_keeps_its_fields():
+    assert_like_the_loop(Host(Named), [0, 1])

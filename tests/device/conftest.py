@@ -21,8 +21,6 @@ if CHOICE == "emulated":
     from tests.support.second_device.build import built
 
     os.environ[startup.LIBRARIES_VARIABLE] = str(built())
-    # Not with a real card: if an import started its driver, no forked program could use it.
-    os.environ[PRELOAD_VARIABLE] = "torch torch._dynamo"
 elif CHOICE not in (None, "cuda"):
     raise pytest.UsageError(f"FEDJOB_TEST_DEVICE is {CHOICE!r}; set it to emulated or cuda")
 if CHOICE:
@@ -35,6 +33,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.parent == Path(__file__).parent:
             item.add_marker(pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::FutureWarning"))
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Import PyTorch, and what a test module lists in ``PRELOADED``, once for all programs."""
+    if CHOICE == "emulated":  # if an import started a real card's driver, no forked program could use it
+        listed = {name for item in session.items for name in getattr(item.module, "PRELOADED", ())}
+        os.environ[PRELOAD_VARIABLE] = " ".join(["torch", "torch._dynamo", *sorted(listed)])
 
 
 @pytest.fixture(scope="session", autouse=True)

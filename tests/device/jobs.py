@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from tests.support.runs import manifest, write_manifest
+from tests.support.runs import Folder, manifest, write_manifest
 
 
 def gpu_job(folder: Path, group: dict[str, Any], **spec: Any) -> Path:
@@ -20,3 +20,19 @@ def gpu_job(folder: Path, group: dict[str, Any], **spec: Any) -> Path:
         "evaluation": {"modes": ["Clients"]},
     }
     return write_manifest(folder, manifest("job", **defaults | spec))
+
+
+def losses(run: Folder) -> list[float]:
+    """Return the held-out loss after each round."""
+    return [record.metrics["loss"] for record in run.rounds()[1:]]
+
+
+def warnings_of(run: Folder) -> list[str]:
+    """Return the reasons of a job's warnings."""
+    return [warning.reason for warning in run.status().warnings or ()]
+
+
+def assert_learned_on_gpu(run: Folder) -> None:
+    """Assert that the loss has fallen, and that each client reports a GPU."""
+    assert losses(run)[-1] < losses(run)[0]
+    assert all(update.machine.endswith("gpu") for update in run.rounds()[-1].contributors)

@@ -59,4 +59,4 @@ def test_attention_is_fused():
     (expected,) = torch.autograd.grad(functional.scaled_dot_product_attention(query, query, query).sum(), query)
     output = functional.scaled_dot_product_attention(*[query.to(DEVICE)] * 3)
     assert "EfficientAttention" in output.grad_fn.name()
-    torch.testing.assert_close(torch.autograd.grad(output.sum(), query)[0], expected, rtol=1e-3, atol=1e-3)
+    assert torch.allclose(torch.autograd.grad(output.sum(), query)[0], expected, rtol=1e-3, atol=1e-3)

@@ -16,8 +16,8 @@ dependency of this package; install it yourself.
 
 For maintainers: this folder imports the trainer interface and the data sets, and knows nothing of tasks or rounds.
 `_loop` and `_stepper` are the default loop, and `_ranks` spreads it over several GPUs. `_tensor_roles` decides which
-tensors are shared, and `_proximal` corrects gradients for FedProx and Scaffold. `_internals` checks the private names of
-PyTorch that we use. Start with `_trainer`.
+tensors are shared, and `_proximal` corrects gradients for FedProx and Scaffold. `_internals` checks the private names
+of PyTorch that we use. Start with `_trainer`.
 """
 
 from fedjob_client.torch._determinism import reproducible

@@ -23,6 +23,7 @@ from fedjob_client.torch._stepper import TYPES, check_precision, in_precision
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol.config import Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
 from fedjob_workloads._finetuning.trainers.lora import widen_trained_tensors, with_adapters
@@ -123,7 +124,8 @@ class PretrainedTrainer(TorchTrainer, ABC):
 
     @override
     def make_model(self) -> Any:
-        check_precision(self.device, self._base_type, "model.parameters.lora.baseType")
+        if self.context.role is Role.TRAINER:  # a finished model predicts on any card, if slowly
+            check_precision(self.device, self._base_type, "model.parameters.lora.baseType")
         # Never the type of the files: small steps would vanish in the 16 bits that many bases are stored in.
         dtype = TYPES[self._base_type] if self._base_type else torch.float32
         with self._base_folder() as folder:
