@@ -18,7 +18,8 @@ import rattler
 
 CHANNELS: Final = ["conda-forge"]
 PLATFORM: Final = "linux-64"
-WANTED: Final = ["python 3.11.*", "pip", "pytorch * cpu_mkl_*", "torchvision * cpu_*"]
+WANTED: Final = ["python 3.11.*", "pip", "pytorch * cpu_generic_*", "torchvision * cpu_*", "libblas * *openblas"]
+"""The build with OpenBLAS, since MKL would add 0.7 GB."""
 SYSTEM: Final = {"__unix": "0", "__linux": "4.18", "__glibc": "2.28"}
 """The oldest system that the packages have to run on, whichever machine pins them."""
 
