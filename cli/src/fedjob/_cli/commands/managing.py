@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     "--code/--no-code",
     default=None,
     help="Send the trainer's files. By default they are sent, except to a group with a custom container image: "
-    "an `image` that is not called client, client-cuda or client-torch, or one that a pod template or the Helm chart "
+    "an `image` that is not called client, client-cuda, client-torch or client-torch-cpu, "
+    "or one that a pod template or the Helm chart "
     "substitutes. Such a group gets a warning.",
 )
 @click.option(
