@@ -32,7 +32,6 @@ from fedjob_operator._api.status import FederatedJobStatus, Serving
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.code import algorithm_variables
 from fedjob_operator._build.config import client_config, ledger_variables
-from fedjob_operator._build.results_pod import writer_variables
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.scheduling.startup import choose_checkpoint
 from fedjob_operator._core.state.actions import CreatePod, DeletePod, FindOrigin
@@ -329,6 +328,8 @@ class LocalPods:
         """Return module, arguments and additional environment of a program."""
         settings = self._settings
         if action.role is PodRole.RESULTS:
+            from fedjob_operator._build.results_pod import writer_variables  # noqa: PLC0415 - imports cryptography
+
             return WRITER_MODULE, [], writer_variables(job, str(settings.folder))
         host, port = settings.address
         if action.role is PodRole.AGGREGATOR:
