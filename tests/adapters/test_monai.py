@@ -53,13 +53,11 @@ def update(client, number):
     return client.call(1, partial(trained, BASE, number), step=(number, 0))["weight"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["", "set_determinism(0)"])
 @pytest.mark.parametrize(
     "kind",
-    [
-        *("InLoader", "Bare", "Global", "MonaiLoader", "Cached", "GlobalPart", "Declared"),
-        pytest.param("Workers", marks=pytest.mark.slow),
-    ],
+    ["InLoader", "Bare", "Global", "MonaiLoader", "Cached", "GlobalPart", "Declared", "Workers"],
 )
 def test_each_round_has_new_crops_which_neither_a_restart_nor_a_host_changes(tmp_path, kind, line):
     project = Project(tmp_path, kind, line)

@@ -12,6 +12,7 @@ from fedjob_client._host.clients import HostedClients
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import TrainerError
 from fedjob_client.settings import Settings
+from fedjob_client.trainer import Stateful
 from fedjob_workloads._finetuning.trainers.tokens import tokens_of
 from tests.adapters import trl_trainers
 from tests.adapters.tiny_bases import TEMPLATE, tokenizer
@@ -36,16 +37,38 @@ def update(client, base, number):
     return client.call(1, partial(trained, base, number), step=(number, 0))
 
 
-@pytest.mark.parametrize("kind", [Whole, Adapted, WithTokenizer])
+def digest(tensors):
+    """Pytest takes minutes to show how long bytes differ."""
+    return hash(tuple(tensors.values()))
+
+
+class Declared(Whole, Stateful):
+    def state_dict(self):
+        return {}
+
+    def load_state_dict(self, state):
+        pass
+
+
+@pytest.mark.parametrize("kind", [Whole, Adapted, WithTokenizer, Declared])
 def test_the_traces_of_its_defaults_are_no_state(tmp_path, kind):
-    plain, base = started(kind)
-    expected = [trained(base, number, plain) for number in (1, 2)]
-    client, _ = started(kind, tmp_path)
-    assert [update(client, base, number) for number in (1, 2)] == expected
+    client, base = started(kind, tmp_path)
+    new, _ = started(kind)
+    expected = digest(trained(base, 2, new))
+    update(client, base, 1)
+    assert digest(update(client, base, 2)) == expected
     summary = client.keeper.summary()
     assert (summary.problem, summary.since) == (None, 1 if kind is WithTokenizer else None)
     restarted_as_host = HostedClients(a_host_config(kind), Settings(state_dir=tmp_path))
-    assert update(restarted_as_host, base, 2) == expected[1]
+    assert digest(update(restarted_as_host, base, 2)) == expected
+
+
+@pytest.mark.parametrize(("kind", "has_same_update"), [(Adapted, True), (Whole, False)])
+def test_traces_that_stay_change_the_next_training_unless_it_has_an_adapter(kind, has_same_update):
+    """Accelerate wraps a module only once, so TRL's second ``forward`` lies outside its mixed precision."""
+    client, base = started(kind)
+    first, second = (digest(trained(base, 1, client)) for _ in range(2))
+    assert (first == second) is has_same_update
 
 
 class Kept(Whole):

@@ -72,13 +72,14 @@ class TrainerState:
 
 
 class ExplicitState(TrainerState):
-    """The ``state_dict`` of a `Stateful` trainer. Its attributes are never looked at."""
+    """The ``state_dict`` of a `Stateful` trainer. Its attributes are never stored."""
 
     def __init__(self, trainer: Stateful, profile: TrainerProfile) -> None:
         self._trainer = trainer
         self._profile = profile
         self.device = device_of(trainer)
         self._digest: bytes | None = None
+        self._traces = LoopTraces(trainer)
 
     @override
     def restore(self, kept: Kept) -> None:
@@ -94,6 +95,7 @@ class ExplicitState(TrainerState):
 
     @override
     def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
+        self._traces.remove()
         state: object = self._trainer.state_dict()
         if not isinstance(state, Mapping):
             raise TrainerError(f"state_dict returned {type(state).__name__}, expected a dict")
@@ -108,6 +110,7 @@ class ExplicitState(TrainerState):
 
     @override
     def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:
+        self._traces.remove()  # of a training that was cancelled
         if kept.is_explicit:
             self.restore(kept)
             return True
