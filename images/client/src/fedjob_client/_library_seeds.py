@@ -88,7 +88,7 @@ def seed_libraries(seed: int | None) -> None:
     _watch_imports()
     _activate(Seeding(key=key, varies=True))
     loader_class = _loader_class()
-    if loader_class is None:
+    if loader_class is None or not (_transform_class() or _may_have_workers()):
         return
     transforms = []
     for item in _instances(loader_class, _transform_class()):
@@ -143,6 +143,11 @@ def _loader_class() -> Any:
     return getattr(sys.modules.get("torch.utils.data"), "DataLoader", None)
 
 
+def _may_have_workers() -> bool:
+    processes = sys.modules.get("multiprocessing")
+    return processes is not None and bool(processes.active_children())
+
+
 def _instances(*bases: Any) -> list[Any]:
     """Find the objects of some classes, wherever they are nested. A class that is not imported is ``None``."""
     kinds = {id(kind) for base in bases if base for kind in _with_subclasses(base)}
@@ -190,7 +195,13 @@ def _activate(seeding: Seeding) -> None:
 
 @cache
 def _watch_imports() -> None:
-    sys.meta_path.insert(0, _ImportWatcher(("monai",), _seed_monai))
+    sys.meta_path.insert(0, _ImportWatcher(("monai",), _after_monai_in_script))
+
+
+def _after_monai_in_script() -> None:
+    _seed_monai()
+    if not _instances(_loader_class(), _transform_class()):
+        gc.freeze()  # each step's search then skips the libraries' objects, which are nearly all
 
 
 def _seed_monai() -> None:
