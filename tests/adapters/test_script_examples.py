@@ -110,13 +110,14 @@ def test_an_example_equals_a_plain_loop(name, killed):
     loop = ["-m", "bench.training.scripts_loop", json.dumps(job)]
     project.command(*loop, program=sys.executable, PYTHONPATH=str(ROOT), **ONE_THREAD)
     model = api.open(run.path).model().state_dict()
-    with np.load(project.folder / "plain.npz") as plain:
-        assert set(model) == set(plain)
-        for key, expected in plain.items():
-            # A normalization cancels the bias before it. Its gradient is rounding noise, which Adam magnifies.
-            is_cancelled = key.endswith("conv.bias") and key.replace("conv.bias", "adn.A.weight") in plain
-            if not is_cancelled:
-                np.testing.assert_allclose(model[key], expected, atol=1e-5, err_msg=key)
+    with np.load(project.folder / "plain.npz") as file:
+        plain = {key.replace(".default.", "."): array for key, array in file.items()}  # as in PEFT's files
+    assert set(model) == set(plain)
+    for key, expected in plain.items():
+        # A normalization cancels the bias before it. Its gradient is rounding noise, which Adam magnifies.
+        is_cancelled = key.endswith("conv.bias") and key.replace("conv.bias", "adn.A.weight") in plain
+        if not is_cancelled:
+            np.testing.assert_allclose(model[key], expected, atol=1e-5, err_msg=key)
     metrics = json.loads((project.folder / "plain.json").read_bytes())["metrics"]
     for record, expected in zip(run.rounds()[1:], metrics, strict=True):
         assert {key: record.metrics[key] for key in expected} == pytest.approx(expected, abs=1e-3)
