@@ -3,6 +3,7 @@
 import pytest
 
 from fedjob_operator._validation.parameters import builtin_problems
+from fedjob_operator._validation.tables import table_problems
 from tests.unit.operator.api_samples import spec
 from tests.unit.operator.validation.test_privacy_rules import FLOWER, RECORDS, clients
 
@@ -40,5 +41,5 @@ def test_own_trainers_and_pretrained_models_take_them(fields):
 def test_the_precision_has_to_fit_a_base_of_16_bits(base_type, precision, remedies):
     model = {"name": "image-classifier", "parameters": {"base": "a/b", "lora": {"baseType": base_type}}}
     job = spec(model=model, data={"name": "images", "path": "scans"}, training={"mixedPrecision": precision})
-    problems = [str(each) for each in builtin_problems(job) if "baseType" in str(each)]
+    problems = [str(each) for each in table_problems(job) if "baseType" in str(each)]
     assert [text.rpartition("; ")[2] for text in problems] == remedies
