@@ -12,6 +12,7 @@ from fedjob_client._scripts.trainer import ScriptTrainer
 from fedjob_client._training.training import evaluated, trained
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_protocol._codes.routes import SERVER_URL
 from fedjob_protocol.config import ClientConfig
 from tests.support.runs import manifest, write_manifest
 
@@ -64,11 +65,12 @@ def script_job(folder: Path, text: str, group: dict[str, Any] | None = None, **s
 class ScriptClient:
     """A client with the script ``train.py`` of a folder. ``fields`` are those of its `ClientConfig`."""
 
-    def __init__(self, folder: Path, **fields: Any) -> None:
+    def __init__(self, folder: Path, *, is_member: bool = False, **fields: Any) -> None:
         identity = {"jobUid": "job", "jobName": "job", "name": "clients-0", "device": "CPU"}
         code = {"model": {"name": "own"}, "data": {"name": "own"}, "trainer": "train.py", "trainerPath": str(folder)}
         config = ClientConfig.model_validate(identity | code | fields)
-        self.job = TrainerLoader(config, Settings(state_dir=folder / "state")).load(config)
+        settings = Settings(state_dir=folder / "state", server_urls=(SERVER_URL,) if is_member else ())  # never called
+        self.job = TrainerLoader(config, settings).load(config)
         self.base: Params = self.job.trainer.init(0)
 
     @property

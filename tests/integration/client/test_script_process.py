@@ -6,7 +6,7 @@ import sys
 import numpy as np
 import pytest
 
-from fedjob_client import randomness
+from fedjob_client import _nondeterminism, randomness
 from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client._watched import unread_data
 from fedjob_client.errors import Cancelled, ClientError, DataError, SettingsError, TrainerError, end_of_traceback
@@ -123,6 +123,20 @@ def test_a_site_tells_nothing_that_could_quote_its_data(start, code, told):
     client = start(edited(within=code))
     failure = Worker(hides_details=True).guarded(lambda: client.train(1), "training")
     assert (failure.message, failure.traceback) == (told, "")
+
+
+def test_a_server_cannot_divide_a_sites_data(start):
+    text = edited(before="x = x[me.index :: me.clients]")
+    assert start(text, clients=5).train(1).num_examples == 2
+    with pytest.raises(TrainerError, match="a site trains on all its data"):
+        start(text, clients=5, is_member=True)
+
+
+@slow
+def test_the_client_learns_why_its_script_is_not_deterministic(start, monkeypatch):
+    monkeypatch.setattr(_nondeterminism, "_causes", set())
+    start(edited(within="sys.modules['fedjob_client._nondeterminism'].note('a kernel')")).train(1)
+    assert _nondeterminism.causes() == ["a kernel"]
 
 
 def test_the_script_gets_no_token(start, monkeypatch):

@@ -22,14 +22,25 @@ class ScriptContext:
 
     index: int = 0
     """The client's index, unique in the job; 0 at the evaluator."""
-    clients: int = 1
-    """The number of client indices in the job."""
     name: str = "clients-0"
     group: str = "clients"
     seed: int = 0
     """The job's seed, which is the same at all clients."""
     is_federated: bool = False
     """False if the script runs alone."""
+
+    @property
+    def clients(self) -> int:
+        """The number of client indices, to divide common data. At a site, reading it raises `TrainerError`."""
+        if not self.is_federated:
+            return 1
+        if launch().context.is_member:  # with a large number, a server could get the update of a single patient
+            from fedjob_client.errors import _MisuseError
+
+            raise _MisuseError(
+                "a site trains on all its data, so its script cannot read context().clients; read all of data_path()"
+            )
+        return launch().clients
 
     @property
     def device(self) -> Any:
@@ -68,7 +79,6 @@ def context() -> ScriptContext:
     client = launch().context
     return ScriptContext(
         index=client.index,
-        clients=launch().clients,
         name=client.name,
         group=client.group,
         seed=client.seed,

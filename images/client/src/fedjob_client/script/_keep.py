@@ -1,6 +1,7 @@
 """Take the state out of the objects in a script's ``keep``, and put it back into the same objects.
 
-The script refers to them through its own variables, so they are changed in place and never replaced.
+The script refers to them through its own variables, so they are changed in place and never replaced. A stored
+state is a line with the model's device, followed by a pickle; a restart on another device moves its tensors.
 """
 
 import random
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from fedjob_client._lifecycle.devices import Move
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._scripts.messages import KeptStates
 from fedjob_client.errors import TrainerError, one_line
@@ -25,12 +27,15 @@ class _Access(NamedTuple):
     write: Callable[[Any], object]
     scramble: Callable[[], object] | None = None
     """For a random generator: gives it a secret state."""
+    release: Callable[[], object] = tuple
+    """Frees the state that `write` will replace, since a GPU may have no room for two."""
 
 
 class KeptObjects:
     """The objects of ``keep``. Raises `TrainerError` for one that cannot be kept."""
 
-    def __init__(self, objects: Sequence[Any]) -> None:
+    def __init__(self, objects: Sequence[Any], device: str) -> None:
+        self._device = device
         self._accesses: dict[str, _Access] = {}
         for position, item in enumerate(objects):
             if item is not None:  # such as an optional schedule
@@ -45,7 +50,7 @@ class KeptObjects:
         for name, access in self._accesses.items():
             state = None if access.scramble and privacy_source() else access.read()
             try:
-                states[name] = dumps({"state": state}, None)
+                states[name] = f"{self._device}\n".encode() + dumps({"state": state}, None)
             except TrainerError as error:
                 cause = one_line(error.__cause__ or error)
                 raise TrainerError(f"{name} cannot be pickled ({cause}); keep only plain data in it") from error
@@ -55,7 +60,13 @@ class KeptObjects:
         """Give the objects their states; without any, those from before the first round."""
         for name, data in (states or self._first).items():
             access = self._accesses[name]
-            state = loads(data)["state"]
+            source, _, pickled = data.partition(b"\n")
+            move = Move(source.decode(), self._device)
+            access.release()
+            stored = loads(pickled, move)
+            if move.is_needed:
+                stored = move.placed(stored, like={"state": access.read()})
+            state = stored["state"]
             if access.scramble and (state is None or privacy_source()):
                 access.scramble()
             else:
@@ -63,6 +74,9 @@ class KeptObjects:
 
 
 def _access(name: str, item: Any) -> _Access:
+    if type(item).__module__.startswith("torch.optim.") and hasattr(item, "param_groups"):
+        # Loading replaces the attribute, so it is looked up each time.
+        return _Access(item.state_dict, item.load_state_dict, release=lambda: item.state.clear())  # noqa: PLW0108
     if _has_state_dict(item):
         return _Access(item.state_dict, item.load_state_dict)
     if isinstance(item, MutableMapping | list | deque | set):
@@ -89,7 +103,7 @@ def _generator_access(item: Any) -> _Access | None:
         return _Access(lambda: bits.state, write, lambda: write(type(bits)().state))
     torch = sys.modules.get("torch")
     if torch and isinstance(item, torch.Generator):
-        return _Access(item.get_state, lambda state: item.set_state(state.cpu()), partial(_scrambled, item))
+        return _Access(lambda: item, lambda stored: item.set_state(stored.get_state()), partial(_scrambled, item))
     return None
 
 

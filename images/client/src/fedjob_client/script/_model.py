@@ -22,8 +22,8 @@ class ScriptModel(Protocol):
     def facts(self) -> ModelFacts:
         """Describe the model."""
 
-    def is_on_gpu(self) -> bool:
-        """Return whether any of its weights are on a GPU."""
+    def device(self) -> str:
+        """Return the name of its first GPU, or ``cpu``."""
 
     def initial(self, saved: Params | None) -> Params:
         """Return the job's tensors from a saved model, or else as they were before the first round."""
@@ -46,9 +46,9 @@ class ArrayModel:
         """Describe the model."""
         return ModelFacts()
 
-    def is_on_gpu(self) -> bool:
-        """Return false."""
-        return False
+    def device(self) -> str:
+        """Return ``cpu``."""
+        return "cpu"
 
     def initial(self, saved: Params | None) -> Params:
         """Return the initial model."""

@@ -86,7 +86,7 @@ class ModuleModel:
         self._optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
         self._modules = [module, *(item for item in keep if isinstance(item, torch.nn.Module))]
         self._first_modes = {layer: layer.training for item in self._modules for layer in item.modules()}
-        if launch.context.device is Device.GPU and not self.is_on_gpu():
+        if launch.context.device is Device.GPU and self.device() == "cpu":
             choose_device(Device.GPU)  # raises if the script has fallen back to the CPU for lack of one
         if (launch.ranks or 1) > 2:
             fix_order_of_sums()
@@ -106,9 +106,10 @@ class ModuleModel:
             has_personal_output=has_personal_output(module, entries),
         )
 
-    def is_on_gpu(self) -> bool:
-        """Return whether any parameter is on a GPU."""
-        return any(item.device.type not in ("cpu", "meta") for item in self._module.parameters())
+    def device(self) -> str:
+        """Return the name of the first GPU that has a parameter, or ``cpu``."""
+        names = (str(item.device) for item in self._module.parameters())
+        return next((name for name in names if name not in ("cpu", "meta")), "cpu")
 
     def initial(self, saved: Params | None) -> Params:
         """Return the initial model."""

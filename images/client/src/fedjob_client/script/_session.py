@@ -39,7 +39,8 @@ def job_rounds(
         raise _MisuseError("script.rounds runs in a process that the script has started; set torchrunProcesses instead")
     try:
         _claim_loop()
-        yield from _Session(_model_of(model, keep, shared, also_shared), KeptObjects(keep), evaluate).rounds()
+        shared_model = _model_of(model, keep, shared, also_shared)
+        yield from _Session(shared_model, KeptObjects(keep, shared_model.device()), evaluate).rounds()
     except GeneratorExit:  # after a break, but also while an exception leaves the loop
         link().left_at = script_frames(traceback.extract_stack())
         raise
@@ -156,7 +157,7 @@ class _Session:
     def _observed(self, datasets: Sequence[Any]) -> Observed:
         order = self._client.column_order
         return Observed(
-            is_on_gpu=self._model.is_on_gpu(),
+            is_on_gpu=self._model.device() != "cpu",
             privacy_source=privacy_source(),
             nondeterminism=_nondeterminism.causes(),
             data_reads=frozenset(reads_of(self._client.data)),

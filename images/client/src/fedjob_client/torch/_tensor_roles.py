@@ -151,7 +151,8 @@ def changed_constants(model: Any, entries: Sequence[Entry], before: Mapping[str,
     if now != saved:
         raise TrainerError(
             f"the training added the tensors {sorted(now - saved)[:3]} and removed {sorted(saved - now)[:3]}; create "
-            "all tensors in make_model, and keep a wrapper of the module in another variable than self.model"
+            "all tensors in make_model (an adapter with peft.get_peft_model), and keep a wrapper of the module in "
+            "another variable than self.model"
         )
     changed = []
     for key, after in constants_of(model, entries, state).items():
