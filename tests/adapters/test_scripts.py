@@ -162,7 +162,8 @@ def test_three_processes_give_the_same_bits_after_a_restart_and_listen_on_loopba
     client.train(1)
     client.evaluate(1)
     expected = client.bits(2)
-    assert {item.laddr.ip for process in client.processes() for item in process.net_connections()} == {"127.0.0.1"}
+    addresses = [item.laddr.ip for process in client.processes() for item in process.net_connections()]
+    assert {address.removeprefix("::ffff:") for address in addresses} == {"127.0.0.1"}
     client.job.discard_trainer()
     assert client.bits(2) == expected
 

@@ -116,6 +116,7 @@ class ScriptTrainer(Stateful):
         config.check_cancelled()
         first = results[0]
         if first.num_examples and any(result.change.checksum != first.change.checksum for result in results):
+            self.processes.close()
             raise _MisuseError(
                 "the script's processes have different weights after a round, so the work of all but one would be "
                 "lost; train through DistributedDataParallel, or remove torchrunProcesses"
