@@ -24,6 +24,7 @@ from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import choose_device
 from fedjob_client.torch._difference import TensorSnapshot
 from fedjob_client.torch._frozen import has_personal_output, sketch_of
+from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._proximal import each_step
 from fedjob_client.torch._tensors import _borrowed, _set_modes, fingerprint, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Params, check_shapes
@@ -70,6 +71,7 @@ class ModuleModel:
     def __init__(
         self, module: Any, keep: Sequence[Any], shared: str | None, also_shared: Sequence[str], launch: Launch
     ) -> None:
+        require(Feature.TRAINER)
         module = _unwrapped(module)
         _check_whole(module)
         _warn_of_lost_schedule(keep)
