@@ -16,7 +16,7 @@ from typing import Final
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import algorithm_title, layout, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import FederatedJobStatus, Startup
+from fedjob_operator._api.status import FederatedJobStatus, Startup, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import rules_of
@@ -299,6 +299,8 @@ def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str
         return Reason.CHECKPOINT_LOST, f"{message}; restore the folder of this job, or start a new job"
     # The aggregator commits the current round before the status learns of it.
     highest_possible = current.number if current else status_round
+    if status.volume and training_end(status):  # a kept volume may have a last round that this job has no need of
+        highest_possible = max(highest_possible, status.volume.round or 0)
     if not status_round <= folder_round <= highest_possible:
         return Reason.CHECKPOINT_LOST, (
             f"the last round is {folder_round} in the aggregator's folder, but {status_round} in the status; "

@@ -17,7 +17,7 @@ from datetime import timedelta
 from typing import Final
 
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus, StandbyStatus
+from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus, StandbyStatus, training_end
 from fedjob_operator._core.state.actions import Action, Appoint, WatchRound
 from fedjob_operator._core.state.clients import pod_name
 from fedjob_operator._core.state.conditions import failed, progressing, unanswered_call
@@ -156,7 +156,10 @@ def _elect(context: Context, known: AggregatorStatus, replicas: Sequence[_Replic
     job = context.job
     bound = [replica for replica in replicas if _is_bound(replica, status)]
     eligible = [replica for replica in bound if _has_committed(replica, status)]
-    if len(bound) >= needed_replicas(job.spec) and eligible:
+    needed = needed_replicas(job.spec)
+    if training_end(status) and all(replica.view.closed < status.rounds.committed for replica in eligible):
+        needed = job.spec.aggregator.replicas  # the report needs the last evaluation, which no client can repeat
+    if len(bound) >= needed and eligible:
         elected = _most_advanced(eligible)
         update = {
             "leader": pod_name(job.metadata.name, PodRole.AGGREGATOR, elected.pod.index, elected.pod.ordinal),

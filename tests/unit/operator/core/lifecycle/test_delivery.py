@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.results import receipt
+from fedjob_operator._api.status import KeptVolume
 from fedjob_operator._api.types import Phase, ResultsState, dump
 from fedjob_operator._core.state.actions import CreatePod, Dismiss
 from fedjob_operator._core.state.observed import Cause, PodPhase, PodRole
@@ -123,6 +124,13 @@ def test_a_resumed_job_only_writes(writing):
     assert keys(step) == {"create/aggregator/0/0"}
     job, step = on_cluster(job, AGGREGATOR)
     assert (job.status.reason, keys(step)) == (Reason.WRITING_RESULTS, {"create/results/0/1"})
+
+
+def test_a_kept_volume_may_be_ahead_of_the_results_but_a_lost_one_fails_the_job(writing):
+    volume = KeptVolume(claims=("kept",), job="job", job_uid=UID, round=3)
+    job = writing.model_copy(update={"status": writing.status.model_copy(update={"volume": volume})})
+    assert on_cluster(job, seen().aggregator(committed=3))[0].status.reason == Reason.WRITING_RESULTS
+    assert on_cluster(job, seen().aggregator())[0].status.reason == Reason.CHECKPOINT_LOST
 
 
 def test_edits_that_come_too_late_are_reported(writing):
