@@ -34,7 +34,7 @@ DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
 REGISTRY ?= fedjob.invalid
 TAG ?= $(shell cat VERSION)
-DOCKER_BUILD = $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(if $(PYTHON_BASE),--build-arg BASE=$(PYTHON_BASE)) --build-arg VERSION=$(TAG)
+DOCKER_BUILD = $(if $(PUSH),mkdir -p build &&) $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(if $(PYTHON_BASE),--build-arg BASE=$(PYTHON_BASE)) --build-arg VERSION=$(TAG)
 # With PUSH=1, images are pushed with SBOM and provenance, and build/IMAGE.json has their digests.
 PUSH_FLAGS = $(if $(PUSH),--push --sbom=true --provenance=mode=max --metadata-file build/$(1).json)
 DIGEST = $$(sed -n 's/.*"containerimage.digest": "\(sha256:[0-9a-f]*\)".*/\1/p' build/$(1).json)
@@ -230,7 +230,6 @@ release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/relea
 	$(BIN)/python -m tests.released.recording $(NAME) $(or $(COMMIT),HEAD)
 
 release-images: ## Build and push all images, with SBOM and provenance; REGISTRY=… (needs docker buildx)
-	mkdir -p build
 	$(MAKE) --no-print-directory images image-cuda image-torch image-torch-cpu PUSH=1
 
 release-sign: ## Sign every image that release-images pushed (needs cosign)

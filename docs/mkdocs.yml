@@ -77,9 +77,10 @@ nav:
     - Images and texts: training/images-and-texts.md
     - Partitions: training/partitions.md
   - Your own code:
+    - A training script: training/scripts.md
     - PyTorch: training/pytorch.md
     - Language models with LoRA: training/lora.md
-    - Transformers, Lightning, Keras: training/frameworks.md
+    - Transformers, TRL, Lightning, Keras: training/frameworks.md
     - scikit-learn: training/scikit-learn.md
     - The trainer interface: training/trainer.md
     - Sending code to a cluster: training/submitting.md
@@ -143,6 +144,8 @@ nav:
   - Jobs:
     - Running jobs: operate/jobs.md
     - Pod templates: operate/pod-templates.md
+    - Labels and annotations: operate/labels.md
+    - Delivering results: operate/results.md
     - Logs and failures: operate/failures.md
     - Starting from another model: operate/warm-start.md
     - Serving a model: operate/serving.md

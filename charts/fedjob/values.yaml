@@ -62,9 +62,8 @@ jobs:
     image: {repository: "", tag: "", digest: ""}
   # Image of those of these pods that get no GPU. It has PyTorch without CUDA.
   clientTorchCpu:
-    # false gives them the image of clientTorch. null: true if the image below is set, or for a new release with the stock
-    # images; an upgrade keeps the release's choice.
-    enabled: null
+    # false gives them the image of clientTorch.
+    enabled: false
     # Default: client-torch-cpu beside the client's repository, with the client's tag.
     image: {repository: "", tag: "", digest: ""}
   aggregator:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.chart.helm import RELEASE, HelmError, parse
+from tests.chart.helm import HelmError
 from tests.chart.test_template import jobs
 from tests.unit.operator.build.test_common_metadata import REFUSED_KEYS
 
@@ -30,16 +30,17 @@ def test_helm_refuses_the_metadata_that_would_stop_the_operator(helm):
     [
         ({}, CPU_IMAGE),
         ({"jobs__client__image__repository": "team/client"}, "fedjob.invalid/team/client-torch-cpu:7"),
-        ({"jobs__client__image__repository": "mine"}, None),
-        ({"jobs__client__image__tag": "0.3.0"}, None),
-        ({"jobs__clientTorch__image__tag": "monai"}, None),
-        ({"jobs__clientTorch__image__tag": "monai", "jobs__clientTorchCpu__enabled": True}, CPU_IMAGE),
         ({"jobs__clientTorchCpu__enabled": False}, None),
         ({"jobs__clientTorchCpu__image__repository": "mine"}, "fedjob.invalid/mine:7"),
     ],
 )
-def test_the_image_for_cpus_replaces_only_the_stock_one(helm, values, expected):
-    assert cpu_image(helm.template(**{"jobs__client__image__tag": "7", **values})) == expected
+def test_the_image_for_cpus_follows_that_of_the_client(helm, values, expected):
+    enabled = {"jobs__client__image__tag": "7", "jobs__clientTorchCpu__enabled": True}
+    assert cpu_image(helm.template(**enabled | values)) == expected
+
+
+def test_no_installation_gets_another_pytorch_unasked(helm):
+    assert cpu_image(helm.template()) is None
 
 
 def test_the_values_of_an_earlier_release_suffice(helm):
@@ -48,11 +49,3 @@ def test_the_values_of_an_earlier_release_suffice(helm):
     assert settings.client_torch_cpu is None
     assert settings.common_metadata is None
     assert settings.results.image == "fedjob.invalid/server:7"
-
-
-@pytest.mark.parametrize(("enabled", "expected"), [(False, None), (True, CPU_IMAGE)])
-def test_an_upgrade_keeps_the_choice_of_the_installed_operator(installing, namespace, enabled, expected):
-    values = {"jobs__client__image__tag": "7", "namespaced": True}
-    installing.install(RELEASE, namespace, jobs__clientTorchCpu__enabled=enabled, **values)
-    installing.upgrade(RELEASE, namespace, "--reset-values", **values)
-    assert cpu_image(parse(installing.run("get", "manifest", RELEASE, "--namespace", namespace))) == expected

@@ -52,31 +52,6 @@ app.kubernetes.io/part-of: fedjob
 {{- include "fedjob.image" (dict "image" $image "root" .root) -}}
 {{- end -}}
 
-{{/*
-"true" if pods without GPUs get the PyTorch image for CPUs. An upgrade does not switch to it unasked: the registry may lack
-it, and another build of PyTorch may give other digests. Nor does it replace a custom image, which has other libraries.
-*/}}
-{{- define "fedjob.hasTorchCpu" -}}
-{{- $jobs := .Values.jobs -}}
-{{- $enabled := dig "clientTorchCpu" "enabled" nil $jobs -}}
-{{- $isNamed := dig "clientTorchCpu" "image" dict $jobs | values | compact -}}
-{{- $hasCustomTorch := dig "clientTorch" "image" dict $jobs | values | compact -}}
-{{- $hasCustomClient := ne (base $jobs.client.image.repository) "client" -}}
-{{- $predatesImage := regexMatch "^v?0\\.[0-3]\\." (default "" $jobs.client.image.tag) -}}
-{{- if kindIs "bool" $enabled -}}
-{{- $enabled -}}
-{{- else if $isNamed -}}
-true
-{{- else if or $hasCustomTorch $hasCustomClient $predatesImage -}}
-false
-{{- else if .Release.IsUpgrade -}}
-{{- $installed := lookup "apps/v1" "Deployment" .Release.Namespace (include "fedjob.operator" .) -}}
-{{- dig "spec" dict $installed | toJson | contains "clientTorchCpu" -}}
-{{- else -}}
-true
-{{- end -}}
-{{- end -}}
-
 {{/* Settings of all jobs, as JSON for the operator. */}}
 {{- define "fedjob.jobs" -}}
 {{- $jobs := merge (dict "logFormat" .Values.logFormat) (deepCopy .Values.jobs) -}}
@@ -93,7 +68,7 @@ true
 {{- end -}}
 {{- $cpu := dict "image" (dig "clientTorchCpu" "image" dict $jobs) "name" "client-torch-cpu" "beside" $jobs.client.image "root" $ -}}
 {{- $_ := unset $jobs "clientTorchCpu" -}}
-{{- if eq (include "fedjob.hasTorchCpu" .) "true" -}}
+{{- if dig "clientTorchCpu" "enabled" false .Values.jobs -}}
 {{- if not $torch.repository -}}
 {{- fail "jobs.clientTorchCpu needs an image for pods with GPUs beside it; set jobs.clientTorch.image.repository" -}}
 {{- end -}}
