@@ -308,6 +308,13 @@ spec:
                     type: integer
                     minimum: 1
                     maximum: 100000
+                  maxGradNorm:
+                    description: 'With PyTorch: clip the gradient of each step to this Euclidean norm, more than 0. Default:
+                      no clipping.'
+                    type: number
+                    maximum: 1000000
+                    minimum: 0
+                    exclusiveMinimum: true
                   updateType:
                     description: 'Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits.'
                     type: string
@@ -728,10 +735,26 @@ spec:
                       minLength: 1
                       maxLength: 1024
                     trainer:
-                      description: 'Your own trainer as `package.module:Class`. Immutable. Default: the built-in one for `spec.model.name`.'
+                      description: 'Your own trainer: a class as `package.module:Class`, or the relative path of a training
+                        script such as `train.py`. Immutable. Default: the built-in one for `spec.model.name`.'
                       type: string
-                      pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$
+                      pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$|^([A-Za-z0-9_][-A-Za-z0-9_.]*/)*[A-Za-z0-9_][-A-Za-z0-9_.]*\.py$
                       maxLength: 253
+                    args:
+                      description: 'Command-line arguments of the script in `trainer`, as strings. No shell reads them, and
+                        no variable in them is replaced. Immutable. Default: none.'
+                      type: array
+                      maxItems: 256
+                      items:
+                        type: string
+                        maxLength: 1024
+                      x-kubernetes-list-type: atomic
+                    torchrunProcesses:
+                      description: 'Run the script in `trainer` under torchrun, with this many processes for each client.
+                        Immutable. Default: plain Python runs the script.'
+                      type: integer
+                      minimum: 1
+                      maximum: 64
                     device:
                       description: 'Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable.
                         Default Auto.'
@@ -950,6 +973,18 @@ spec:
                     message: must be 0, as device is CPU
                     reason: FieldValueInvalid
                     fieldPath: .gpus
+                  - rule: '!has(self.args) || (has(self.trainer) && !self.trainer.contains('':''))'
+                    message: is only for a script; set trainer to one, such as train.py, or remove it
+                    reason: FieldValueForbidden
+                    fieldPath: .args
+                  - rule: '!has(self.torchrunProcesses) || (has(self.trainer) && !self.trainer.contains('':''))'
+                    message: is only for a script; set trainer to one, such as train.py, or remove it
+                    reason: FieldValueForbidden
+                    fieldPath: .torchrunProcesses
+                  - rule: '!has(self.clientsPerPod) || self.clientsPerPod == 1 || !(has(self.trainer) && !self.trainer.contains('':''))'
+                    message: must be 1, since each client runs the script in a process of its own; remove it
+                    reason: FieldValueInvalid
+                    fieldPath: .clientsPerPod
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - name
@@ -1040,6 +1075,60 @@ spec:
                     - name
                 required:
                 - secretRef
+              results:
+                description: 'Destination of the model, its card and the report, which are written before the job is Complete.
+                  May be changed or removed until then. Default: they stay on the aggregator''s volume.'
+                type: object
+                properties:
+                  url:
+                    description: A folder in an object store (s3://, gs://, az://). The job writes to its own subfolder, NAME-UID.
+                    type: string
+                    minLength: 1
+                    maxLength: 1024
+                  secretName:
+                    description: 'With url: Secret whose keys, such as AWS_ACCESS_KEY_ID, become environment variables of
+                      the pod that writes. Default: that pod''s workload identity.'
+                    type: string
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    minLength: 1
+                    maxLength: 253
+                  claimName:
+                    description: An existing PersistentVolumeClaim in the same namespace.
+                    type: string
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    minLength: 1
+                    maxLength: 253
+                  path:
+                    description: 'With claimName: a folder on the volume. The job writes to its own subfolder, NAME-UID. Default:
+                      the root.'
+                    type: string
+                    minLength: 1
+                    maxLength: 1024
+                  template:
+                    description: 'PodTemplateSpec, merged strategically over the pod that writes; the container is called
+                      `results`. Default: none.'
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: '[has(self.url), has(self.claimName)].exists_one(given, given)'
+                  message: needs exactly one of url and claimName
+                  reason: FieldValueInvalid
+                - rule: '!has(self.url) || self.url.matches(''^(s3|gs|az)://'')'
+                  message: must start with s3://, gs:// or az://
+                  reason: FieldValueInvalid
+                  fieldPath: .url
+                - rule: '!has(self.secretName) || has(self.url)'
+                  message: is only for url
+                  reason: FieldValueForbidden
+                  fieldPath: .secretName
+                - rule: '!has(self.path) || has(self.claimName)'
+                  message: is only for claimName; a url includes its folder
+                  reason: FieldValueForbidden
+                  fieldPath: .path
+                - rule: '!has(self.path) || !self.path.matches(''(^|/)[.][.](/|$)'')'
+                  message: must not have a part ..
+                  reason: FieldValueInvalid
+                  fieldPath: .path
               privacy:
                 description: 'TLS between pods, secure aggregation and differential privacy. Immutable. Default: none.'
                 type: object
@@ -1464,6 +1553,28 @@ spec:
                 type: integer
                 minimum: 0
                 maximum: 31536000
+              commonMetadata:
+                description: 'Labels and annotations of every object of the job, in addition to `jobs.commonMetadata` of the
+                  Helm chart. May be changed, which affects the objects that are created afterwards. Default: none.'
+                type: object
+                properties:
+                  labels:
+                    description: 'Labels, such as a cost centre. Default: none.'
+                    type: object
+                    maxProperties: 64
+                    additionalProperties:
+                      type: string
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      maxLength: 63
+                    default: {}
+                  annotations:
+                    description: 'Annotations. Default: none.'
+                    type: object
+                    maxProperties: 64
+                    additionalProperties:
+                      type: string
+                      maxLength: 1024
+                    default: {}
               managedBy:
                 description: 'Controller of the job, as in a batch Job: the operator ignores jobs of other controllers, such
                   as kueue.x-k8s.io/multikueue. Immutable. Default: fedjob.dev/operator.'
@@ -1487,6 +1598,10 @@ spec:
             - model
             - clientGroups
             x-kubernetes-validations:
+            - rule: self.serve.replicas == 0 || self.clientGroups.size() == 0 || !(has(self.clientGroups[0].trainer) && !self.clientGroups[0].trainer.contains(':'))
+              message: must be 0, since a script cannot predict; get the model with `fedjob model pull`
+              reason: FieldValueInvalid
+              fieldPath: .serve.replicas
             - rule: '!self.clientGroups.exists(g, has(g.external) && has(g.external.federation)) || self.clientGroups.exists_one(g,
                 has(g.external))'
               message: the group of a federation must be the only external one
@@ -2330,12 +2445,12 @@ spec:
                   type: object
                   properties:
                     reason:
-                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-                        StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
-                        CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
-                        UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
-                        ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
-                        SiteMissing, EditIgnored or Study.
+                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, NotDeterministic,
+                        TensorsMissing, BudgetRestarted, StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate,
+                        DoubtfulFit, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate,
+                        SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
+                        UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
+                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:
@@ -2883,6 +2998,81 @@ spec:
                   isExhausted:
                     description: True if one more round could exceed maxEpsilon.
                     type: boolean
+              results:
+                description: 'With `spec.results`: the folder of the results, and whether they are written.'
+                type: object
+                properties:
+                  state:
+                    description: Checking (a pod tests the destination), Pending (the training has not ended), Writing or
+                      Written.
+                    type: string
+                    enum:
+                    - Checking
+                    - Pending
+                    - Writing
+                    - Written
+                  url:
+                    description: The job's folder in the object store.
+                    type: string
+                    minLength: 1
+                    maxLength: 4096
+                  claimName:
+                    description: The PersistentVolumeClaim.
+                    type: string
+                    maxLength: 1024
+                  path:
+                    description: The job's folder on that claim.
+                    type: string
+                    minLength: 1
+                    maxLength: 4096
+                  specDigest:
+                    description: Digest of the `spec.results` that this status describes.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  ordinal:
+                    description: Last number of the name of the pod that checks or writes. No other pod counts.
+                    type: integer
+                    minimum: 0
+                    maximum: 999999
+                  failures:
+                    description: Number of pods in a row that have failed.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  problem:
+                    description: Cause of the last of these failures.
+                    type: string
+                    maxLength: 1024
+                  retryAt:
+                    description: Earliest start of the next pod.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  trainingEnd:
+                    description: 'While Writing: how the training has ended.'
+                    type: object
+                    properties:
+                      reason:
+                        description: Reason with which the job will be Complete.
+                        type: string
+                        maxLength: 1024
+                      message:
+                        description: Message with which the job will be Complete.
+                        type: string
+                        maxLength: 1024
+                      endedAt:
+                        description: Time at which the training ended.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                    required:
+                    - reason
+                    - message
+                    - endedAt
+                required:
+                - state
+                - specDigest
               serving:
                 description: The model servers; unset if none were requested.
                 type: object
@@ -2978,6 +3168,11 @@ spec:
                     maxLength: 1024
                   clientTorch:
                     description: Default image of the clients whose code needs PyTorch.
+                    type: string
+                    maxLength: 1024
+                  clientTorchCpu:
+                    description: Default image of the clients that need PyTorch and get no GPU. If it is absent, they have
+                      that of clientTorch.
                     type: string
                     maxLength: 1024
                   aggregator:
@@ -3137,20 +3332,21 @@ spec:
             && (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) &&
             (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?image)
             == oldSelf.spec.clientGroups.map(g, g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            g.?gpus)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
-            && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g,
-            g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
-            g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
-            && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
-            && (self.spec.clientGroups.map(g, g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation))
-            && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')
-            == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') : ''''))
-            && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
-            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
-            <= e.count))))'
+            g.?trainer)) && (self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) && (self.spec.clientGroups.map(g,
+            g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) && (self.spec.clientGroups.map(g,
+            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) && (self.spec.clientGroups.map(g,
+            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) && (self.spec.clientGroups.map(g, g.?data)
+            == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
+            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) && (self.spec.clientGroups.map(g, g.?external.?federation)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
+            ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue()
+            ? g.external.members.join('','') : '''')) && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g,
+            g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
+            e.group != g.name || g.replicas <= e.count))))'
           message: cannot be changed once the job is accepted or has ended; create a new job
           messageExpression: '!(self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g, g.?name)) ? ''the
             names and the order of the groups cannot be changed once the job is accepted or has ended; create a new job''
@@ -3161,30 +3357,33 @@ spec:
             == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image)) ? ''image
             of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
             g.?trainer)) ? ''trainer of a group cannot be changed once the job is accepted or has ended; create a new job''
-            : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device of a group
-            cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) ? ''gpus
-            of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g, g.?backoffLimit)
-            == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed once the job
-            is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
-            g.?data)) ? ''data of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) ? ''volumeClaimTemplates
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
-            g.?template)) ? ''template of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g,
-            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) ? ''external.minClients
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
-            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')) ? ''external.members cannot be changed
-            in a federation, whose sites approve the list; start a new job'' : !(self.spec.clientGroups.map(g, g.?replicas)
-            == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g,
-            !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas <= e.count))) ? ''replicas of a
-            group are more than its maxReplicas, or more than its initial replicas'' : ''cannot be changed once the job is
-            accepted or has ended; create a new job'''
+            : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) ? ''args of a group cannot
+            be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses)
+            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses of a group cannot be changed
+            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device)) ? ''device of a group cannot be changed once the job is accepted or has ended; create a new job''
+            : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
+            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) ? ''gpus of a group cannot be changed unless the job is
+            suspended'' : !(self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
+            ? ''backoffLimit of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) ? ''data of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates)) ? ''volumeClaimTemplates of a group cannot be changed once the job is accepted or has
+            ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
+            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) ? ''template of a group cannot be changed unless
+            the job is suspended'' : !(self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?minClients)) ? ''external.minClients of a group cannot be changed once the job is accepted or has
+            ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?federation)) ? ''external.federation of a group cannot be changed once the job is accepted or has
+            ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
+            : '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
+            : '''')) ? ''external.members cannot be changed in a federation, whose sites approve the list; start a new job''
+            : !(self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
+            <= e.count))) ? ''replicas of a group are more than its maxReplicas, or more than its initial replicas'' : ''cannot
+            be changed once the job is accepted or has ended; create a new job'''
           reason: FieldValueForbidden
           fieldPath: .spec.clientGroups
         - rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status) || (self.status.?layout.orValue([]).size()

@@ -281,6 +281,16 @@ spec:
                   description: A group of similar clients. Groups and their order
                     are immutable.
                   properties:
+                    args:
+                      description: 'Command-line arguments of the script in `trainer`,
+                        as strings. No shell reads them, and no variable in them is
+                        replaced. Immutable. Default: none.'
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 256
+                      type: array
+                      x-kubernetes-list-type: atomic
                     backoffLimit:
                       default: 3
                       description: How often a client's failed pod is replaced before
@@ -503,11 +513,19 @@ spec:
                         while the job is suspended. Default: none.'
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    torchrunProcesses:
+                      description: 'Run the script in `trainer` under torchrun, with
+                        this many processes for each client. Immutable. Default: plain
+                        Python runs the script.'
+                      maximum: 64
+                      minimum: 1
+                      type: integer
                     trainer:
-                      description: 'Your own trainer as `package.module:Class`. Immutable.
-                        Default: the built-in one for `spec.model.name`.'
+                      description: 'Your own trainer: a class as `package.module:Class`,
+                        or the relative path of a training script such as `train.py`.
+                        Immutable. Default: the built-in one for `spec.model.name`.'
                       maxLength: 253
-                      pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$
+                      pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$|^([A-Za-z0-9_][-A-Za-z0-9_.]*/)*[A-Za-z0-9_][-A-Za-z0-9_.]*\.py$
                       type: string
                     volumeClaimTemplates:
                       default: []
@@ -565,6 +583,22 @@ spec:
                     message: must be 0, as device is CPU
                     reason: FieldValueInvalid
                     rule: self.device != 'CPU' || self.gpus == 0
+                  - fieldPath: .args
+                    message: is only for a script; set trainer to one, such as train.py,
+                      or remove it
+                    reason: FieldValueForbidden
+                    rule: '!has(self.args) || (has(self.trainer) && !self.trainer.contains('':''))'
+                  - fieldPath: .torchrunProcesses
+                    message: is only for a script; set trainer to one, such as train.py,
+                      or remove it
+                    reason: FieldValueForbidden
+                    rule: '!has(self.torchrunProcesses) || (has(self.trainer) && !self.trainer.contains('':''))'
+                  - fieldPath: .clientsPerPod
+                    message: must be 1, since each client runs the script in a process
+                      of its own; remove it
+                    reason: FieldValueInvalid
+                    rule: '!has(self.clientsPerPod) || self.clientsPerPod == 1 ||
+                      !(has(self.trainer) && !self.trainer.contains('':''))'
                 maxItems: 64
                 minItems: 1
                 type: array
@@ -656,6 +690,30 @@ spec:
                 required:
                 - configMap
                 - digest
+                type: object
+              commonMetadata:
+                description: 'Labels and annotations of every object of the job, in
+                  addition to `jobs.commonMetadata` of the Helm chart. May be changed,
+                  which affects the objects that are created afterwards. Default:
+                  none.'
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    default: {}
+                    description: 'Annotations. Default: none.'
+                    maxProperties: 64
+                    type: object
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      type: string
+                    default: {}
+                    description: 'Labels, such as a cost centre. Default: none.'
+                    maxProperties: 64
+                    type: object
                 type: object
               data:
                 description: The data that clients train on. Required unless each
@@ -1217,6 +1275,63 @@ spec:
                   message: are only for secureAggregation or differential
                   reason: FieldValueForbidden
                   rule: '!has(self.columns) || has(self.secureAggregation) || has(self.differential)'
+              results:
+                description: 'Destination of the model, its card and the report, which
+                  are written before the job is Complete. May be changed or removed
+                  until then. Default: they stay on the aggregator''s volume.'
+                properties:
+                  claimName:
+                    description: An existing PersistentVolumeClaim in the same namespace.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  path:
+                    description: 'With claimName: a folder on the volume. The job
+                      writes to its own subfolder, NAME-UID. Default: the root.'
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  secretName:
+                    description: 'With url: Secret whose keys, such as AWS_ACCESS_KEY_ID,
+                      become environment variables of the pod that writes. Default:
+                      that pod''s workload identity.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  template:
+                    description: 'PodTemplateSpec, merged strategically over the pod
+                      that writes; the container is called `results`. Default: none.'
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  url:
+                    description: A folder in an object store (s3://, gs://, az://).
+                      The job writes to its own subfolder, NAME-UID.
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: needs exactly one of url and claimName
+                  reason: FieldValueInvalid
+                  rule: '[has(self.url), has(self.claimName)].exists_one(given, given)'
+                - fieldPath: .url
+                  message: must start with s3://, gs:// or az://
+                  reason: FieldValueInvalid
+                  rule: '!has(self.url) || self.url.matches(''^(s3|gs|az)://'')'
+                - fieldPath: .secretName
+                  message: is only for url
+                  reason: FieldValueForbidden
+                  rule: '!has(self.secretName) || has(self.url)'
+                - fieldPath: .path
+                  message: is only for claimName; a url includes its folder
+                  reason: FieldValueForbidden
+                  rule: '!has(self.path) || has(self.claimName)'
+                - fieldPath: .path
+                  message: must not have a part ..
+                  reason: FieldValueInvalid
+                  rule: '!has(self.path) || !self.path.matches(''(^|/)[.][.](/|$)'')'
               roundPolicy:
                 default:
                   deadlineSeconds: 3600
@@ -1708,6 +1823,13 @@ spec:
                     maximum: 1000000
                     minimum: 1
                     type: integer
+                  maxGradNorm:
+                    description: 'With PyTorch: clip the gradient of each step to
+                      this Euclidean norm, more than 0. Default: no clipping.'
+                    exclusiveMinimum: true
+                    maximum: 1000000
+                    minimum: 0
+                    type: number
                   mixedPrecision:
                     description: 'With PyTorch: compute the forward passes of a training
                       in BFloat16 or Float16. Default: in the model''s type.'
@@ -1772,6 +1894,12 @@ spec:
             - clientGroups
             type: object
             x-kubernetes-validations:
+            - fieldPath: .serve.replicas
+              message: must be 0, since a script cannot predict; get the model with
+                `fedjob model pull`
+              reason: FieldValueInvalid
+              rule: self.serve.replicas == 0 || self.clientGroups.size() == 0 || !(has(self.clientGroups[0].trainer)
+                && !self.clientGroups[0].trainer.contains(':'))
             - fieldPath: .clientGroups
               message: the group of a federation must be the only external one
               reason: FieldValueInvalid
@@ -2552,6 +2680,11 @@ spec:
                     description: Default image of the clients whose code needs PyTorch.
                     maxLength: 1024
                     type: string
+                  clientTorchCpu:
+                    description: Default image of the clients that need PyTorch and
+                      get no GPU. If it is absent, they have that of clientTorch.
+                    maxLength: 1024
+                    type: string
                 type: object
               keepsSealedUpdates:
                 description: 'With secure aggregation: true if clients get PersistentVolumeClaims
@@ -3021,6 +3154,83 @@ spec:
                 format: date-time
                 maxLength: 64
                 type: string
+              results:
+                description: 'With `spec.results`: the folder of the results, and
+                  whether they are written.'
+                properties:
+                  claimName:
+                    description: The PersistentVolumeClaim.
+                    maxLength: 1024
+                    type: string
+                  failures:
+                    description: Number of pods in a row that have failed.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  ordinal:
+                    description: Last number of the name of the pod that checks or
+                      writes. No other pod counts.
+                    maximum: 999999
+                    minimum: 0
+                    type: integer
+                  path:
+                    description: The job's folder on that claim.
+                    maxLength: 4096
+                    minLength: 1
+                    type: string
+                  problem:
+                    description: Cause of the last of these failures.
+                    maxLength: 1024
+                    type: string
+                  retryAt:
+                    description: Earliest start of the next pod.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  specDigest:
+                    description: Digest of the `spec.results` that this status describes.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  state:
+                    description: Checking (a pod tests the destination), Pending (the
+                      training has not ended), Writing or Written.
+                    enum:
+                    - Checking
+                    - Pending
+                    - Writing
+                    - Written
+                    type: string
+                  trainingEnd:
+                    description: 'While Writing: how the training has ended.'
+                    properties:
+                      endedAt:
+                        description: Time at which the training ended.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                      message:
+                        description: Message with which the job will be Complete.
+                        maxLength: 1024
+                        type: string
+                      reason:
+                        description: Reason with which the job will be Complete.
+                        maxLength: 1024
+                        type: string
+                    required:
+                    - reason
+                    - message
+                    - endedAt
+                    type: object
+                  url:
+                    description: The job's folder in the object store.
+                    maxLength: 4096
+                    minLength: 1
+                    type: string
+                required:
+                - state
+                - specDigest
+                type: object
               rounds:
                 description: Number of rounds.
                 properties:
@@ -3434,14 +3644,14 @@ spec:
                       type: string
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
-                        Rounded, SecretNoise, TensorsMissing, BudgetRestarted, StateNotKept,
-                        StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
-                        DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
-                        ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, TextsTruncated, VolumeTooSmall, UpdatesNotSmaller,
-                        NothingLearned, ObjectiveReversed, ClassesDiffer, UpdateNotDelivered,
-                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
-                        EditIgnored or Study.
+                        Rounded, SecretNoise, NotDeterministic, TensorsMissing, BudgetRestarted,
+                        StateNotKept, StateNotStorable, StateLost, SiteConfounds,
+                        NoEstimate, DoubtfulFit, DataChanged, CodeChanged, CodeDiffers,
+                        WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
+                        UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
+                        TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
+                        ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
+                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
                       maxLength: 1024
                       type: string
                     round:
@@ -3582,6 +3792,11 @@ spec:
             : !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
             g.?trainer)) ? ''trainer of a group cannot be changed once the job is
             accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) ? ''args of a group
+            cannot be changed once the job is accepted or has ended; create a new
+            job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            g.?torchrunProcesses)) ? ''torchrunProcesses of a group cannot be changed
+            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
             g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device
             of a group cannot be changed once the job is accepted or has ended; create
             a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
@@ -3626,11 +3841,14 @@ spec:
             g.?clientsPerPod)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
             == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
             g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
-            g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            g.?gpus)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
-            g.?backoffLimit)) && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?trainer)) && (self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
+            g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?device) ==
+            oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
+            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) && (self.spec.clientGroups.map(g,
+            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
+            && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
             g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) ==
             oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend
             || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
@@ -3837,6 +4055,29 @@ spec:
                 description: A proxy terminates the sites' TLS with its own certificate,
                   and calls the hub with TLS. Default false.
                 type: boolean
+              commonMetadata:
+                description: 'Labels and annotations of every object of the hub, in
+                  addition to `jobs.commonMetadata` of the Helm chart. A change replaces
+                  the hub''s pod. Default: none.'
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    default: {}
+                    description: 'Annotations. Default: none.'
+                    maxProperties: 64
+                    type: object
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      type: string
+                    default: {}
+                    description: 'Labels, such as a cost centre. Default: none.'
+                    maxProperties: 64
+                    type: object
+                type: object
               insecure:
                 default: false
                 description: Allow a `url` with http://, for trials. Default false.
@@ -4458,7 +4699,7 @@ spec:
         image: fedjob.invalid/operator:0.4.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.4.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.4.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.4.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.4.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.4.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.4.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.4.0\"},\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:

@@ -154,6 +154,28 @@ spec:
                   Default: none.'
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              commonMetadata:
+                description: 'Labels and annotations of every object of the hub, in addition to `jobs.commonMetadata` of the
+                  Helm chart. A change replaces the hub''s pod. Default: none.'
+                type: object
+                properties:
+                  labels:
+                    description: 'Labels, such as a cost centre. Default: none.'
+                    type: object
+                    maxProperties: 64
+                    additionalProperties:
+                      type: string
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      maxLength: 63
+                    default: {}
+                  annotations:
+                    description: 'Annotations. Default: none.'
+                    type: object
+                    maxProperties: 64
+                    additionalProperties:
+                      type: string
+                      maxLength: 1024
+                    default: {}
             required:
             - url
             x-kubernetes-validations:
