@@ -16,9 +16,11 @@ QUICK := -m "not slow"
 CELL := tests/contract/test_contract.py::test_a_cell_gives_what_undisturbed_processes_give
 REAL_JOBS := $(patsubst %,'$(CELL)[%]',Study-member-masked-undisturbed Boosting-host-plain-undisturbed Scaffold-host-plain-killed) \
   tests/integration/workloads/test_images_and_texts.py
-SUITES := test test-integration test-slow test-contract test-install test-stores test-adapters test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
-TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,torch_defaults torch_steps torch_tensors vectorized_comparison \
+SUITES := test test-integration test-slow test-contract test-install test-stores test-adapters test-device test-lowest test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
+TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts torch_defaults torch_internals torch_steps torch_tensors vectorized_comparison \
   vectorized_refusals pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
+# These need libraries that the environment of test-lowest lacks.
+FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,federate_lightning federate_transformers monai)
 REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integration/agent/test_running.py \
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
@@ -86,7 +88,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-torch test-refusals test-lowest test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-device test-torch test-refusals test-lowest test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -133,9 +135,11 @@ test-references: $(VENV)/.dev .cache/references/.installed ## Compare epsilons w
 test-r: $(VENV)/.dev $(RSCRIPT) ## Compare random studies with R (needs micromamba or conda, or RSCRIPT=PATH)
 	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/r $(ARGS)
 
-test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
+test-gpu: $(VENV)/.dev ## Run the GPU kernel tests and PyTorch's jobs on this machine's GPU, or print why they are skipped
 	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
+	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(ADAPTERS)/.dev && \
+	  FEDJOB_TEST_DEVICE=cuda $(ADAPTERS)/bin/python -m pytest tests/device $(ARGS); fi
 
 test-slow: $(VENV)/.dev ## Run the tests that test and test-integration leave out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
@@ -167,7 +171,10 @@ test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separat
 	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal $(QUICK) tests/adapters $(ARGS)
 
 test-torch: $(ADAPTERS)/.dev ## Run a quick set of the PyTorch tests (same environment)
-	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" $(TORCH_TESTS) $(ARGS)
+	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" $(TORCH_TESTS) $(FRAMEWORK_TESTS) $(ARGS)
+
+test-device: $(ADAPTERS)/.dev ## Run PyTorch's jobs on an emulated second device (same environment; needs g++; all: QUICK=)
+	FEDJOB_TEST_DEVICE=emulated $(ADAPTERS)/bin/python -m pytest $(QUICK) tests/device $(ARGS)
 
 test-lowest: $(LOWEST)/.dev ## Run jobs, readers and the quick PyTorch set on the lowest declared versions (5 GB; needs Linux and Python 3.11)
 	KUBECONFIG=/dev/null $(LOWEST)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" \

@@ -74,7 +74,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-refusals, test-torch, test-crd, test-chart, e2e-smoke]
+        target: [test-refusals, test-torch, test-device, test-crd, test-chart, e2e-smoke]
     env:
       PYTHON: python3.11
       # Fail if a tool is missing, instead of skipping the tests.

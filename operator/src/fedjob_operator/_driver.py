@@ -566,7 +566,7 @@ class Supervisor:
         Return the names of tasks that are still running `END_SECONDS` after their cancellation.
         """
         if leads and not self.is_leading and self.sweep:
-            self._run_while_leading(self.sweep.run(self._resting), "sweep")
+            _ = self._run_while_leading(self.sweep.run(self._resting), "sweep")
         self.is_leading = leads
         if leads:
             for job in self._jobs.values():

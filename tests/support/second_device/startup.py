@@ -1,7 +1,7 @@
 """Prepare a process of ``tests/device``, before it imports PyTorch or fedjob's client.
 
-With the emulated device, the client's code gets ``emulated`` for each name and text ``cuda`` while it is imported. So its
-real branches for GPUs run, and it needs no switch for tests. With any device, each process notes where its backward
+With the emulated device, the client's code gets ``emulated`` for each name and text ``cuda`` while it is imported. So
+its real branches for GPUs run, and it needs no switch for tests. With any device, each process notes where its backward
 passes run, so that a test need not believe a job's own report.
 """
 

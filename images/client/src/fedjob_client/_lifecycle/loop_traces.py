@@ -50,9 +50,9 @@ class LoopTraces:
             _unwrap_forward(layer, fresh.get("forward"))
             for name in _ATTRIBUTES:
                 if name in fresh:
-                    vars(layer)[name] = fresh[name]
+                    layer.__dict__[name] = fresh[name]
                 else:
-                    vars(layer).pop(name, None)
+                    layer.__dict__.pop(name, None)
             hooks = vars(layer)["_forward_hooks"]
             for key in hooks.keys() - self._hooks:
                 if _package_of(hooks[key]) == "transformers" and hooks[key].__name__ in _HOOKS:

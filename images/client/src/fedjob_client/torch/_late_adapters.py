@@ -25,7 +25,7 @@ def refusing_adapters(trainer: Any) -> AbstractContextManager[Any]:
         layers = set(trainer.model.modules())
         if parent not in layers or layer in layers:
             return
-        source = _source_of(type(trainer))
+        source = _source_of(trainer.__class__)
         if source is not None and not _REMOVES_ADAPTER.search(source):
             raise TrainerError(
                 f"fit adds an adapter to the layer {name}, as peft_config does, but the job's model has only the "
