@@ -1282,6 +1282,7 @@ spec:
                 properties:
                   claimName:
                     description: An existing PersistentVolumeClaim in the same namespace.
+                      Required without url.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -1307,7 +1308,8 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   url:
                     description: A folder in an object store (s3://, gs://, az://).
-                      The job writes to its own subfolder, NAME-UID.
+                      The job writes to its own subfolder, NAME-UID. Required without
+                      claimName.
                     maxLength: 1024
                     minLength: 1
                     type: string

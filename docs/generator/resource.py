@@ -29,7 +29,7 @@ PATTERN_NAMES: Final[Mapping[str, str]] = MappingProxyType(
         CONTROLLER_PATTERN: "`example.com/controller`",
         QUANTITY_PATTERN: "Kubernetes quantity",
         STRATEGY_PATTERN: "a name, or `package.module:Class`",
-        TRAINER_PATTERN: "`package.module:Class` or `folder/script.py`",
+        TRAINER_PATTERN: "`package.module:Class` or a path such as `train.py`",
         URL_PATTERN: "a URL without user or query",
         WORD_PATTERN: "letters, digits, `-`, `_` and `.`",
     }

@@ -19,6 +19,14 @@ CLASSES: Final[Mapping[str, Sequence[str]]] = {
     "fedjob_client.data.dataset": ("Dataset", "Split"),
 }
 """By module; the modules are read, not imported, since they need the libraries that they adapt."""
+SCRIPT_FILES: Final = {
+    "rounds": "_rounds.py",
+    "Round": "_round.py",
+    "federate": "_frameworks/federate.py",
+    "context": "_context.py",
+    "ScriptContext": "_context.py",
+}
+"""The public names of ``fedjob_client.script``, each with its file."""
 INTERNAL: Final[Mapping[str, Sequence[str]]] = {
     "TorchTrainer": (
         *("BOOKKEEPING", "train_with", "module_in_evaluation"),
@@ -55,7 +63,20 @@ def trainers() -> str:
         "turn](../training/hosts.md), and *held-out* examples are used only for evaluation. The "
         "[glossary](../concepts/glossary.md) explains the other terms.",
         *blocks,
+        "## Scripts",
+        "A [training script](../training/scripts.md) uses these names of `fedjob_client.script`:",
+        *(fence("python", _script_outline(name)) for name in SCRIPT_FILES),
     )
+
+
+def _script_outline(name: str) -> str:
+    text = Path(fedjob_client.__path__[0], "script", SCRIPT_FILES[name]).read_text(encoding="utf-8")
+    lines = [line.split("  # noqa")[0] for line in text.splitlines()]
+    definitions = (node for node in ast.parse(text).body if isinstance(node, ast.ClassDef | ast.FunctionDef))
+    definition = next(node for node in definitions if node.name == name)
+    if isinstance(definition, ast.ClassDef):
+        return "\n".join(outline(definition, lines))
+    return "\n".join(lines[definition.lineno - 1 : definition.body[0].end_lineno])
 
 
 def outline(definition: ast.ClassDef, lines: Sequence[str]) -> Iterator[str]:

@@ -1082,6 +1082,7 @@ spec:
                 properties:
                   url:
                     description: A folder in an object store (s3://, gs://, az://). The job writes to its own subfolder, NAME-UID.
+                      Required without claimName.
                     type: string
                     minLength: 1
                     maxLength: 1024
@@ -1093,7 +1094,7 @@ spec:
                     minLength: 1
                     maxLength: 253
                   claimName:
-                    description: An existing PersistentVolumeClaim in the same namespace.
+                    description: An existing PersistentVolumeClaim in the same namespace. Required without url.
                     type: string
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     minLength: 1

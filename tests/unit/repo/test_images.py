@@ -70,9 +70,10 @@ def test_dockerfiles_do_not_require_buildkit(image):
 @each_image
 def test_packages_are_installed_by_hash_and_programs_without_dependencies(image):
     installs = [command for command in re.split(r"&&", " && ".join(arguments(image, "RUN"))) if " install " in command]
-    assert len(installs) == (5 if image == "client" else 3)
+    assert len(installs) == {"client": 5, "client-torch-cpu": 4}.get(image, 3)
     for command in installs:
-        assert "--require-hashes -r requirements/image-" in command or "--no-deps --no-index" in command
+        is_hashed = re.search(r"(--require-hashes -r|conda_packages.py install) requirements/image-", command)
+        assert is_hashed or "--no-deps --no-index" in command
 
 
 @each_program

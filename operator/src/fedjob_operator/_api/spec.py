@@ -373,12 +373,13 @@ class Results(Message):
     """Destination of the model, its card and the report. Set exactly one of url and claimName."""
 
     url: Text | None = Field(default=None, min_length=1)
-    """A folder in an object store (s3://, gs://, az://). The job writes to its own subfolder, NAME-UID."""
+    """A folder in an object store (s3://, gs://, az://). The job writes to its own subfolder, NAME-UID. Required
+    without claimName."""
     secret_name: ObjectName | None = None
     """With url: Secret whose keys, such as AWS_ACCESS_KEY_ID, become environment variables of the pod that writes.
     Default: that pod's workload identity."""
     claim_name: ObjectName | None = None
-    """An existing PersistentVolumeClaim in the same namespace."""
+    """An existing PersistentVolumeClaim in the same namespace. Required without url."""
     path: Text | None = Field(default=None, min_length=1)
     """With claimName: a folder on the volume. The job writes to its own subfolder, NAME-UID. Default: the root."""
     template: FreeForm | None = None

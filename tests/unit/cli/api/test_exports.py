@@ -38,7 +38,7 @@ def test_every_error_is_exported_has_a_remedy_and_crosses_processes(kind):
 def test_only_the_command_line_touches_the_state_of_the_process():
     forbidden = re.compile(r"\bprint\(|sys\.(stdout|stderr|exit)|signal\.signal|chdir|basicConfig")
     found = {file.relative_to(PACKAGE).parts[0] for file in PACKAGE.rglob("*.py") if forbidden.search(file.read_text())}
-    assert found == {"_cli"}
+    assert found == {"_cli", "_delivery"}  # the second is a program too, which nothing imports
 
 
 def test_text_stays_text_in_a_notebook():
