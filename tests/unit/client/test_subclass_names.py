@@ -64,6 +64,7 @@ def test_no_such_name_is_looked_up_in_a_users_object():
     sources = [path.read_text(encoding="utf-8") for folder in (CLIENT, PROTOCOL) for path in folder.rglob("*.py")]
     names = {name for *owner, name in lookup.findall("\n".join(sources)) if USERS_OBJECT.search("".join(owner))}
     assert "_fedjob_check_settings" in names
+    names.remove("_val_check_time_interval")  # Lightning's own, read from its Trainer
     assert list(filter(USERS_NAME.fullmatch, names)) == []
 
 

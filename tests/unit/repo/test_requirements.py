@@ -146,7 +146,7 @@ def test_the_developers_packages_are_pinned():
     assert required(groups.pop("adapters")) <= set(pins(ADAPTERS))
     assert required(groups.pop("device-plugin")) <= set(pins(PLUGIN))
     assert required(groups.pop("references")) <= set(pins(REFERENCES))
-    assert required(groups.pop("conda")) <= set(pins(DEV.with_name("image-build-conda.txt")))
+    assert required(groups.pop("conda")) <= set(pins("requirements/image-build-conda.txt"))
     assert required(groups.pop("docs")) <= set(pins(DOCS))
     assert required([item for group in groups.values() for item in group]) <= set(pins(DEV))
 
