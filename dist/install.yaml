@@ -3666,7 +3666,7 @@ spec:
                   - round
                   - message
                   type: object
-                maxItems: 35
+                maxItems: 36
                 type: array
                 x-kubernetes-list-type: atomic
             type: object

@@ -2440,7 +2440,7 @@ spec:
               warnings:
                 description: 'Warnings about the result: one of each kind, and those of a study.'
                 type: array
-                maxItems: 35
+                maxItems: 36
                 items:
                   description: A way in which the result differs from what the manifest suggests.
                   type: object
