@@ -1,7 +1,7 @@
 # The client with PyTorch but without CUDA, for jobs without GPUs: `make image-torch-cpu`.
 # PyTorch comes from conda-forge, and needs the Python and C++ library of that channel. So this image cannot share the
 # environment of the Dockerfile beside it, which explains the settings of the last stage.
-ARG BASE=docker.io/library/python:3.11-slim-bookworm
+ARG BASE=python:3.11-slim-bookworm
 
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore

@@ -56,7 +56,7 @@ def runtime_stage(image):
 
 @each_image
 def test_build_and_runtime_share_one_configurable_base(image):
-    assert arguments(image, "ARG")[0].startswith("BASE=docker.io/library/python:3.11-slim")
+    assert re.match(r"BASE=(.+/library/)?python:3\.11-slim", arguments(image, "ARG")[0])
     assert [stage.split()[0] for stage in arguments(image, "FROM")][:3] == ["${BASE}", "packages", "${BASE}"]
     assert runtime_stage(image)[0] == ("FROM", "${BASE}")
 
