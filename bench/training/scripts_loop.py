@@ -40,7 +40,7 @@ class PlainJob:
     seed: int
     threads: int = 1
     in_turn: bool = False
-    """Whether the clients train one after the other."""
+    """True if the clients train one after the other."""
 
 
 class PlainRound(int):

@@ -30,7 +30,7 @@ class Link:
         self.round: int | None = None
         """The round of the last training or evaluation."""
         self.left_at: list[traceback.FrameSummary] = []
-        """Where the script has left its loop."""
+        """The place at which the script left its loop."""
 
     def receive(self) -> Any:
         """Wait for the client's next message; exit if the client is gone."""

@@ -1,4 +1,4 @@
-"""Whether a round fits into the length that a script has planned for its training."""
+"""Check that a round fits into the length that a script has planned for its training."""
 
 import math
 from dataclasses import dataclass
