@@ -8,7 +8,7 @@ The whole state is the tasks' *memories*, in ``state.arrays``. Their entries and
 the sum ``score`` of the task ``model`` travels as ``model.score``.
 
 A site's *frame* has the rows that are analysed. The *selection* is the formula with its columns, in which the *dot* of
-``y ~ .`` has been expanded. The *plan* gives the sections the results of the census and of the tasks so far.
+``y ~ .`` has been expanded. The *view* gives the sections the results of the census and of the tasks so far.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -29,8 +29,8 @@ from fedjob_protocol.algorithms._interface import derived
 from fedjob_protocol.declaration import built_in
 from fedjob_workloads._studies.design.model_frame import Frame, FramedRows
 from fedjob_workloads._studies.rounds.census import Census
-from fedjob_workloads._studies.rounds.plan import CENSUS, Plan, Section
 from fedjob_workloads._studies.rounds.task import Memory, Task, prefixed
+from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
 from fedjob_workloads._studies.sections.order import SECTIONS
 
 
@@ -117,8 +117,8 @@ class Study(StudyParameters, Analysis):
         return Census(selection, state.preparation)
 
     def _sections(self, state: State) -> list[Section]:
-        plan = Plan(self._census(state), _by_task(state.arrays))
-        return [section(plan) for section in SECTIONS]
+        view = View(self._census(state), _by_task(state.arrays))
+        return [section(view) for section in SECTIONS]
 
     def _round_tasks(self, state: State) -> tuple[_OpenTask, ...]:
         """Return all open tasks. A round's steps share them, since planning costs more than a small table's sums."""
@@ -127,16 +127,16 @@ class Study(StudyParameters, Analysis):
     def _open_tasks(self, state: State) -> Iterator[_OpenTask]:
         """Yield the tasks of this round. Those that an upload has no room for wait for a later one."""
         sections = self._sections(state)
-        plan = sections[0].plan  # which all sections share
+        view = sections[0].view  # which all sections share
         tasks: dict[str, Task] = {}
         for section in sections:
             tasks.update(section.tasks())  # two sections may need the same task
 
         upload_size = 0
         for name, task in tasks.items():
-            if plan.is_done(name):
+            if view.is_done(name):
                 continue
-            memory = plan.memory(name)
+            memory = view.memory(name)
             sums = task.ask(memory)
             size = sum(int(np.prod(channel.shape)) for channel in sums.values())
             is_first = upload_size == 0  # it never waits, or the study could not advance

@@ -35,8 +35,8 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.inputs.findings import plain_findings
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.rounds.census import Census
-from fedjob_workloads._studies.rounds.plan import CENSUS, Plan
 from fedjob_workloads._studies.rounds.task import within
+from fedjob_workloads._studies.rounds.view import CENSUS, View
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.site import description
 from fedjob_workloads._studies.site.guard import StudyGuard
@@ -98,8 +98,8 @@ class StudyTrainerPart(WorkloadTrainer):
             return Rehearsal(survey.model_copy(update={"errors": errors}), preparation=None)
         selection = study.selection(feature.key for feature in preparation.features)
         census_totals = within(state.arrays, CENSUS)
-        plan = Plan(Census(selection, preparation), memories={CENSUS: census_totals})
-        flow = FlowSection(plan)
+        view = View(Census(selection, preparation), memories={CENSUS: census_totals})
+        flow = FlowSection(view)
         warnings = (*survey.warnings, *map(with_names, flow.warnings()))
         census = StudyResult(version=__version__, **flow.results())
         return Rehearsal(survey.model_copy(update={"warnings": warnings}), preparation, census)

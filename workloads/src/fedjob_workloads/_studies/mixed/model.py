@@ -4,7 +4,7 @@ Each names the *estimator*, the task that fits some columns over several rounds.
 checks that the rows can tell the variance between sites, and finds the columns that vary within them. Afterwards, the
 classes warn where few or extreme sites make that variance unreliable.
 
-A *task* is a computation over one or more rounds, and its *memory* has its results. The *plan* has what the study knows
+A *task* is a computation over one or more rounds, and its *memory* has its results. The *view* has what the study knows
 so far, such as its sites and its *design*, the columns of the model.
 """
 
@@ -22,8 +22,8 @@ from fedjob_workloads._studies.mixed.scatter import SCATTER, Scatter
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
 from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
-from fedjob_workloads._studies.rounds.plan import DESIGN
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import DESIGN
 
 FEW_SITES: Final = 30
 """Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""
@@ -35,29 +35,29 @@ class _MixedModel(Model):
     @override
     def preparations(self) -> Mapping[str, Task]:
         """Return the tasks before a fit: those of a model without sites, and then the scatter."""
-        plan = self.plan
-        if plan.site_count < 2:
+        view = self.view
+        if view.site_count < 2:
             raise FormulaError("(1 | .site) needs rows from at least two sites, but only one has any; remove it")
-        tasks = dict(GlmModel(plan).preparations())
-        if plan.is_done(DESIGN):
-            tasks[SCATTER] = Scatter(plan)
+        tasks = dict(GlmModel(view).preparations())
+        if view.is_done(DESIGN):
+            tasks[SCATTER] = Scatter(view)
         return tasks
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:
-        plan = self.plan
-        varies_within_sites = plan.memory(SCATTER)["varies"]
+        view = self.view
+        varies_within_sites = view.memory(SCATTER)["varies"]
         if estimates.site_deviation == 0:
             yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
-        if plan.site_count == 2:
+        if view.site_count == 2:
             yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
         constant = []
-        for position, column in enumerate(plan.design.columns):
+        for position, column in enumerate(view.design.columns):
             is_intercept = not column.factors
             has_estimate = position not in estimates.reasons
             if has_estimate and not is_intercept and not varies_within_sites[position]:
                 constant.append(column.name)
-        if constant and plan.site_count < FEW_SITES:
+        if constant and view.site_count < FEW_SITES:
             problem = f"only whole sites differ in {shortened(constant, 4)}"
             yield f"{problem}; with fewer than {FEW_SITES} sites, the interval of such a term is likely too narrow"
 
@@ -69,7 +69,7 @@ class LinearMixedModel(_MixedModel):
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        return RestrictedFit(design, self.plan.outcome, self.plan.rows)
+        return RestrictedFit(design, self.view.outcome, self.view.rows)
 
 
 class LogisticMixedModel(_MixedModel):
@@ -77,9 +77,9 @@ class LogisticMixedModel(_MixedModel):
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        plan = self.plan
-        without_sites = GlmModel(plan).estimator(design)
-        return MarginalFit(MarginalLikelihood(design, plan.outcome), plan.rows, pooled=without_sites)
+        view = self.view
+        without_sites = GlmModel(view).estimator(design)
+        return MarginalFit(MarginalLikelihood(design, view.outcome), view.rows, pooled=without_sites)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:

@@ -5,7 +5,7 @@ The *scatter* of a site is the sum of the products of its rows' deviations from 
 plain squares, 10. For p columns and the outcome, each part has the shape ``(p + 1, p + 1)``. The rank that is lost
 within sites counts the columns that only tell sites apart. If they are as many as the sites, no variance is left.
 
-A site computes both parts from its *frame*, its analysed rows. The *plan* has what the study knows so far, such as its
+A site computes both parts from its *frame*, its analysed rows. The *view* has what the study knows so far, such as its
 *design*, the columns of the model. A task's *memory* holds its results.
 """
 
@@ -22,8 +22,8 @@ from fedjob_protocol.algorithms import AlgorithmError, Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import View
 
 SCATTER: Final = "scatter"
 
@@ -55,11 +55,11 @@ def response(frame: Frame, design: Design, outcome: Outcome) -> Floats:
 class Scatter(Task):
     """The task that makes this check. If it passes, the memory says whether each column ``varies`` within sites."""
 
-    plan: Plan
+    view: View
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        size = len(self.plan.design) + 1  # with the outcome last
+        size = len(self.view.design) + 1  # with the outcome last
         shape = (size, size)
         return {
             "within": Sum(shape, about="the products of the columns and the outcome around their means"),
@@ -68,29 +68,29 @@ class Scatter(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        design = self.plan.design
-        y = response(frame, design, self.plan.outcome)
+        design = self.view.design
+        y = response(frame, design, self.view.outcome)
         mean, scatter = mean_and_scatter(np.column_stack([x, y[rows]]) for rows, x in design.blocks(frame))
         return {"within": scatter, "between": len(frame) * np.outer(mean, mean)}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        plan = self.plan
+        view = self.view
         within = totals["within"]
         outcome_scatter = within[-1, -1]
         if outcome_scatter == 0:
-            problem = f"the outcome {plan.outcome.variable.text} does not vary within any site"
+            problem = f"the outcome {view.outcome.variable.text} does not vary within any site"
             raise AlgorithmError(f"{problem}, so (1 | .site) would explain all of it; check the outcome")
         products = within + totals["between"]
-        rank = _rank_of_columns(products, plan.rows)
-        rank_within = _rank_of_columns(within, plan.rows)
-        if rank - rank_within >= plan.site_count:
+        rank = _rank_of_columns(products, view.rows)
+        rank_within = _rank_of_columns(within, view.rows)
+        if rank - rank_within >= view.site_count:
             problem = "the other terms tell all sites apart, so (1 | .site) has no variance to estimate"
             raise AlgorithmError(f"{problem}; remove it, or terms that are constant at each site, such as .site")
-        if plan.rows <= rank_within + plan.site_count:
+        if view.rows <= rank_within + view.site_count:
             raise AlgorithmError("(1 | .site) needs more rows than sites and coefficients together; use fewer terms")
         column_scatters = np.diagonal(within)[:-1]
-        rounding = ALIASED * plan.rows
+        rounding = ALIASED * view.rows
         return {DONE: 1, "varies": column_scatters > rounding}
 
 

@@ -5,7 +5,7 @@ the score is y - q and the weight is q (1 - q). With the model matrix x of the s
 ``scores @ x`` and ``(x.T * weights) @ x``, from which the aggregator takes Newton's step. For example, the row [1, 2]
 with an event and q = 1/2 adds [0.5, 1] to the score, and [[0.25, 0.5], [0.5, 1]] to the information.
 
-A *design* lists the columns of x, and a *frame* has a site's analysed rows. The *plan* has the formula and the results
+A *design* lists the columns of x, and a *frame* has a site's analysed rows. The *view* has the formula and the results
 of earlier rounds. The *loss* is half the deviance.
 """
 
@@ -46,26 +46,26 @@ class GlmModel(Model):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        traits = model_traits(self.plan.outcome.model)
-        design = self.plan.standardisation.design
+        traits = model_traits(self.view.outcome.model)
+        design = self.view.standardisation.design
         if traits.has_identity_link:  # least squares reach the maximum in one step from anywhere
             return {}
         if traits.is_binary and not design.offsets:  # it starts at zero, where the information is largest
             return {}
-        if self.plan.clearance:
+        if self.view.clearance:
             is_model_of_counts = traits.minimum == 0 and not traits.is_binary
-            return {START: _PooledRate(design, self.plan.outcome)} if is_model_of_counts else {}
-        return {START: _FirstIntercept(design, self.plan.outcome)}
+            return {START: _PooledRate(design, self.view.outcome)} if is_model_of_counts else {}
+        return {START: _FirstIntercept(design, self.view.outcome)}
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        intercept = float(self.plan.memory(START).get("intercept", 0))
-        return NewtonFit(GlmLikelihood(design, self.plan.outcome, intercept), self.plan.rows, is_robust)
+        intercept = float(self.view.memory(START).get("intercept", 0))
+        return NewtonFit(GlmLikelihood(design, self.view.outcome, intercept), self.view.rows, is_robust)
 
     @override
     def within_sites(self, design: Design) -> NewtonFit:
-        likelihood = _GlmWithinSites(design, self.plan.outcome)
-        return NewtonFit(likelihood, self.plan.rows, site_parameters=self.plan.site_count)
+        likelihood = _GlmWithinSites(design, self.view.outcome)
+        return NewtonFit(likelihood, self.view.rows, site_parameters=self.view.site_count)
 
 
 class GlmLikelihood(Likelihood):

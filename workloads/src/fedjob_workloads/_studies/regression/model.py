@@ -2,7 +2,7 @@
 
 A study fits its outcome several times: to all terms, to each alone, and so on. It asks its `Model` for an *estimator*
 for each *design*, a list of columns. An estimator is a *task*, a computation that takes one step in each round. The
-*plan* has the formula, and the results of earlier tasks. A new kind of regression needs only `Model.estimator`.
+*view* has the formula, and the results of earlier tasks. A new kind of regression needs only `Model.estimator`.
 """
 
 from abc import ABC, abstractmethod
@@ -12,15 +12,15 @@ from typing import ClassVar
 
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
-from fedjob_workloads._studies.rounds.plan import DESIGN, Plan
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import DESIGN, View
 
 
 @dataclass
 class Model(ABC):
     """Fits the study's outcome to any of its columns."""
 
-    plan: Plan
+    view: View
     has_comparable_deviances: ClassVar[bool] = True
     """True if a term can be tested by the deviances of the fits with and without it. Otherwise Wald's test is used."""
 
@@ -31,7 +31,7 @@ class Model(ABC):
     @property
     def is_ready(self) -> bool:
         """True once fits can begin: the task `DESIGN` has standardised the columns, and the preparations are done."""
-        return all(map(self.plan.is_done, (DESIGN, *self.preparations())))
+        return all(map(self.view.is_done, (DESIGN, *self.preparations())))
 
     @abstractmethod
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:

@@ -43,8 +43,8 @@ class OrdinalModel(Model):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        outcome = self.plan.outcome
-        design = self.plan.standardisation.design
+        outcome = self.view.outcome
+        design = self.view.standardisation.design
         if len(outcome.levels) > MAX_LEVELS:
             problem = f"the outcome {outcome.variable.text} has {len(outcome.levels)} values"
             raise FormulaError(f"{problem}; join them to at most {MAX_LEVELS} with cut(), or use the model linear")
@@ -52,22 +52,22 @@ class OrdinalModel(Model):
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        return NewtonFit(self._likelihood(OrdinalLikelihood, design), self.plan.rows, is_robust)
+        return NewtonFit(self._likelihood(OrdinalLikelihood, design), self.view.rows, is_robust)
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return NewtonFit(self._likelihood(_OrdinalWithinSites, design), self.plan.rows)
+        return NewtonFit(self._likelihood(_OrdinalWithinSites, design), self.view.rows)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:
-        if not self.plan.formula.has_intercept:
+        if not self.view.formula.has_intercept:
             yield "the formula removes the intercept, but the thresholds of an ordinal model take its place, as in R"
 
     def _likelihood(self, kind: "type[OrdinalLikelihood]", design: Design) -> Likelihood:
-        plan = self.plan
-        counts = [*plan.level_rows[plan.outcome.variable.key].values()]
-        mean_offset = float(plan.memory(_OFFSET).get("total", 0)) / plan.rows
-        return kind(design, plan.outcome, counts, mean_offset)
+        view = self.view
+        counts = [*view.level_rows[view.outcome.variable.key].values()]
+        mean_offset = float(view.memory(_OFFSET).get("total", 0)) / view.rows
+        return kind(design, view.outcome, counts, mean_offset)
 
 
 class OrdinalLikelihood(Likelihood):

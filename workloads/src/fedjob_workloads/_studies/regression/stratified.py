@@ -42,8 +42,8 @@ class StratifiedModel(GlmModel):
         At coefficients of zero, all rows of a site have one weight. The information would then be an exact combination
         of the sites' sums of products, from which one site could separate those of two others.
         """
-        is_pooled = self.plan.clearance is not None and self.plan.clearance.is_pooled
-        return is_pooled and not model_traits(self.plan.outcome.model).has_identity_link
+        is_pooled = self.view.clearance is not None and self.view.clearance.is_pooled
+        return is_pooled and not model_traits(self.view.outcome.model).has_identity_link
 
     @override
     def preparations(self) -> Mapping[str, Task]:

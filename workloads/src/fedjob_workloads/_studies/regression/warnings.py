@@ -1,6 +1,6 @@
 """Warn about a study's fitted regression, where R would print the same figures without comment.
 
-The aggregator calls `regression_warnings` once, with the results and the *plan*, which has the formula and the counts
+The aggregator calls `regression_warnings` once, with the results and the *view*, which has the formula and the counts
 of rows. *Separation* means that a term predicts some outcomes perfectly, so that its coefficient is infinite. The site
 *confounds* a term if its coefficient changes much once each site has a baseline of its own.
 
@@ -17,7 +17,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
 from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, changes_much
-from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.view import View
 
 FEW_CLUSTERS: Final = 30
 """Cameron and Miller, Journal of Human Resources 50, 2015, section 6, put the limit between 20 and 50."""
@@ -25,21 +25,21 @@ PERFECT: Final = 1e-20
 """The share of the null deviance below which the residuals are only rounding."""
 
 
-def regression_warnings(plan: Plan, regression: Regression) -> Iterator[str]:
+def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
     """Yield the warnings about missing estimates, confounding by site, and intervals that do not hold."""
     yield from _missing_estimates(regression)
-    yield from _separation(plan, regression)
+    yield from _separation(view, regression)
     is_perfect = 0 <= regression.deviance < PERFECT * (regression.null_deviance or 0)
-    if is_perfect and plan.outcome.model == "linear":
+    if is_perfect and view.outcome.model == "linear":
         yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
     else:
-        yield from _confounding(plan, regression)
+        yield from _confounding(view, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
-    is_model_of_counts = model_traits(plan.outcome.model).minimum == 0
+    is_model_of_counts = model_traits(view.outcome.model).minimum == 0
     has_robust_errors = regression.errors != "Model"
     if is_model_of_counts and not has_robust_errors:
-        yield from _dispersion(plan, regression)
+        yield from _dispersion(view, regression)
 
 
 def _missing_estimates(regression: Regression) -> Iterator[str]:
@@ -51,24 +51,24 @@ def _missing_estimates(regression: Regression) -> Iterator[str]:
         yield f"there is no estimate of {shortened(names, 6)}: {reason}"
 
 
-def _dispersion(plan: Plan, regression: Regression) -> Iterator[str]:
+def _dispersion(view: View, regression: Regression) -> Iterator[str]:
     """Warn if the outcome does not have the variance of a Poisson count."""
-    residual_degrees = plan.rows - regression.parameters
-    is_binary = bool(plan.outcome.events)
+    residual_degrees = view.rows - regression.parameters
+    is_binary = bool(view.outcome.events)
     # The deviance of Poisson counts is about their degrees of freedom. Adding 10 allows for chance in small studies.
     is_overdispersed = regression.deviance > OVERDISPERSED * (residual_degrees + 10)
-    if is_binary and not plan.formula.offsets:
+    if is_binary and not view.formula.offsets:
         yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
-    elif "fraction" in plan.codes:
+    elif "fraction" in view.codes:
         yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
     elif not is_binary and is_overdispersed:
         yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
 
 
-def _separation(plan: Plan, regression: Regression) -> Iterator[str]:
+def _separation(view: View, regression: Regression) -> Iterator[str]:
     """Name the causes that the user can remove, for each variable that has lost all its estimates."""
     by_term: dict[Term, list[Coefficient]] = {}
-    for column, coefficient in zip(plan.design.columns, regression.coefficients, strict=True):
+    for column, coefficient in zip(view.design.columns, regression.coefficients, strict=True):
         by_term.setdefault(column.term, []).append(coefficient)
     numbers = []
     for term, coefficients in by_term.items():
@@ -83,18 +83,18 @@ def _separation(plan: Plan, regression: Regression) -> Iterator[str]:
             problem = f"no level of {part.variable} can be compared with the reference {part.reference}"
             yield f"{problem}; if that has no events, or only events, {remedy}"
         elif part.level is None:
-            deviation = plan.design.only({term}).columns[0].scale
+            deviation = view.design.only({term}).columns[0].scale
             if deviation > 1:  # so it is no column of 0 and 1, which cannot have an extreme value
                 numbers.append(part.variable)
     if numbers:
         yield f"an extreme value such as 9999999 looks like separation too; check the range of {shortened(numbers, 6)}"
 
 
-def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:
-    remedy = f"add {'strata(.site)' if plan.outcome.model == COX else '.site'} to the formula"
+def _confounding(view: View, regression: Regression) -> Iterator[str]:
+    remedy = f"add {'strata(.site)' if view.outcome.model == COX else '.site'} to the formula"
     if changes := [*filter(None, map(_change_within_sites, regression.coefficients))]:
         yield f"the site confounds the model: within sites, the coefficient of {shortened(changes, 4)}; {remedy}"
-    treatment_columns = plan.selection.by.columns if plan.selection.by else frozenset()
+    treatment_columns = view.selection.by.columns if view.selection.by else frozenset()
     for coefficient in regression.coefficients:
         is_lost = coefficient.within_sites and coefficient.within_sites.reason and not coefficient.adjusted.reason
         is_treatment = len(coefficient.parts) == 1 and coefficient.parts[0].column in treatment_columns

@@ -1,7 +1,7 @@
 """The section of a study's results that tells how many rows reached the model, and why the others did not.
 
 Of the rows that the sites *offer*, those in the subset are *eligible*, and the complete ones of these are *analysed*.
-All figures come from the *census* in round 1, as ``plan.counts``, so this section asks for no further sums. It ends the
+All figures come from the *census* in round 1, as ``view.counts``, so this section asks for no further sums. It ends the
 study if no row is left, and warns of excluded rows, misspelt words and a doubtful choice of the event.
 """
 
@@ -20,8 +20,8 @@ from fedjob_protocol._survey.events import event_warnings
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.census import withheld_gaps, withholds_eligible
-from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.survival.warnings import survival_warnings
 
 MIN_COMPLETE_SHARE: Final = 0.5
@@ -36,16 +36,16 @@ class FlowSection(Section):
         if not self._flow.eligible:
             # A misspelt word, as in arm == "plcebo", is the likely cause and the more helpful message.
             raise FormulaError(next(self._unknown_words(), "no row of any site is in the subset; correct it"))
-        if not self.plan.rows and not self._flow.missing:  # a project has withheld the cause
+        if not self.view.rows and not self._flow.missing:  # a project has withheld the cause
             raise FormulaError("no complete row is in the subset; use fewer columns, or a wider subset")
-        if not self.plan.rows:
+        if not self.view.rows:
             variable = self._most_missing
             raise FormulaError(f"no row is complete; most gaps are in {variable}, so leave that out or correct it")
         return {}
 
     @override
     def results(self) -> Mapping[str, Any]:
-        outcome = self.plan.outcome
+        outcome = self.view.outcome
         return {
             "flow": self._flow,
             "model": outcome.model,
@@ -56,16 +56,16 @@ class FlowSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        plan = self.plan
+        view = self.view
         flow = self._flow
         yield from self._unknown_words()
         yield from self._event_warnings()
-        yield from survival_warnings(plan)
-        without_rows = [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]
-        if plan.site_count < len(plan.counts["clients"]):
-            names = SOME_SITE if plan.clearance else shortened(without_rows, 5)
+        yield from survival_warnings(view)
+        without_rows = [site_level(int(client)) for client in view.counts["clients"] if client not in view.sites]
+        if view.site_count < len(view.counts["clients"]):
+            names = SOME_SITE if view.clearance else shortened(without_rows, 5)
             yield f"{names}: no complete row is in the subset; check the codes, units and gaps there"
-        if plan.counts["partial"]:
+        if view.counts["partial"]:
             yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
         if flow.analysed < MIN_COMPLETE_SHARE * flow.eligible and not flow.joins_exclusions:
             above_all = "" if flow.uncounted else f", above all in {self._most_missing}"
@@ -82,12 +82,12 @@ class FlowSection(Section):
 
     def _unexpected_exclusions(self) -> Iterator[str]:
         """Warn of rows that are left out although the model's columns have values in them."""
-        plan = self.plan
-        used = {node.key for node in (*plan.formula.variables, plan.formula.cluster) if node}
-        missing_counts, undefined_counts = plan.counts["gaps"]  # log(-1) is undefined, and counts as missing too
-        for node, missing, undefined in zip(plan.selection.required, missing_counts, undefined_counts, strict=True):
-            if undefined and plan.formula.start and node == plan.formula.time:
-                yield f"rows in which {node.text} is not after {plan.formula.start.text} are left out, as in R"
+        view = self.view
+        used = {node.key for node in (*view.formula.variables, view.formula.cluster) if node}
+        missing_counts, undefined_counts = view.counts["gaps"]  # log(-1) is undefined, and counts as missing too
+        for node, missing, undefined in zip(view.selection.required, missing_counts, undefined_counts, strict=True):
+            if undefined and view.formula.start and node == view.formula.time:
+                yield f"rows in which {node.text} is not after {view.formula.start.text} are left out, as in R"
             elif undefined:
                 yield f"{node.text} is undefined for some values, so their rows are left out, as in R; check its range"
             elif missing and node.key not in used:
@@ -96,19 +96,19 @@ class FlowSection(Section):
 
     @property
     def _flow(self) -> Flow:
-        offered, eligible, analysed = map(int, self.plan.counts["rows"])
-        missing_counts, _ = self.plan.counts["gaps"]
-        missing_rows = zip(self.plan.selection.required, missing_counts, strict=True)
+        offered, eligible, analysed = map(int, self.view.counts["rows"])
+        missing_counts, _ = self.view.counts["gaps"]
+        missing_rows = zip(self.view.selection.required, missing_counts, strict=True)
         missing = {label((node,)): int(rows) for node, rows in missing_rows if rows}
-        plan = self.plan
+        view = self.view
         return Flow(
             offered=offered,
             eligible=eligible,
             analysed=analysed,
             missing=missing,
-            joins_exclusions=withholds_eligible(plan.selection, plan.clearance),
-            uncounted=tuple(label((node,)) for node in withheld_gaps(plan.selection, plan.clearance)) or None,
-            sites=plan.site_count if plan.clearance else None,
+            joins_exclusions=withholds_eligible(view.selection, view.clearance),
+            uncounted=tuple(label((node,)) for node in withheld_gaps(view.selection, view.clearance)) or None,
+            sites=view.site_count if view.clearance else None,
         )
 
     @property
@@ -118,19 +118,19 @@ class FlowSection(Section):
         return max(missing, key=lambda name: missing[name])
 
     def _event_warnings(self) -> Iterator[str]:
-        plan = self.plan
-        outcome = self.plan.outcome
+        view = self.view
+        outcome = self.view.outcome
         if not outcome.events:
             return
         name = label((outcome.variable,))
         others = [level for level in outcome.levels if level not in outcome.events]
         # With the codes 1 and 2, R's Surv() takes 2 as the event.
-        is_convention = plan.formula.time is not None and outcome.events == ("2",)
+        is_convention = view.formula.time is not None and outcome.events == ("2",)
         is_expression = source_column(outcome.variable) is None  # such as status == 2
-        is_stated = bool(plan.parameters.positive) or is_expression or is_convention
+        is_stated = bool(view.parameters.positive) or is_expression or is_convention
         yield from event_warnings(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")
 
     def _unknown_words(self) -> Iterator[str]:
-        for (node, word), is_common in zip(self.plan.census.words, self.plan.counts["words"], strict=True):
+        for (node, word), is_common in zip(self.view.census.words, self.view.counts["words"], strict=True):
             if not is_common:
                 yield f"{node.text} is compared with {word!r}, which is no common value at any site; check its spelling"

@@ -17,8 +17,8 @@ from fedjob_protocol._numerics.distributions import ALPHA
 from fedjob_protocol._schemas.study_result import Heterogeneity, site_level, term_name
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
-from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._studies.sections.site_estimates import SiteEstimates, site_effect
 from fedjob_workloads._studies.sections.site_fit import site_design
@@ -35,9 +35,9 @@ class HeterogeneitySection(Section):
 
     @override
     def tasks(self) -> Mapping[str, Task]:
-        if not self._is_active or not model_of(self.plan).is_ready:
+        if not self._is_active or not model_of(self.view).is_ready:
             return {}
-        return {SITE_ESTIMATES: SiteEstimates(self.plan, self._design, self._columns)}
+        return {SITE_ESTIMATES: SiteEstimates(self.view, self._design, self._columns)}
 
     @override
     def results(self) -> Mapping[str, Any]:
@@ -55,7 +55,7 @@ class HeterogeneitySection(Section):
 
     @override
     def notes(self) -> Iterator[str]:
-        if self.plan.parameters.site_estimates and self._obstacle:
+        if self.view.parameters.site_estimates and self._obstacle:
             yield f"there are no estimates by site: {self._obstacle}"
         # An effect has a reason only if it has no estimate.
         lacking = {site.client for result in self._results for site in result.sites if site.effect.reason}
@@ -65,25 +65,25 @@ class HeterogeneitySection(Section):
 
     @property
     def _is_active(self) -> bool:
-        return self.plan.parameters.site_estimates and not self._obstacle
+        return self.view.parameters.site_estimates and not self._obstacle
 
     @cached_property
     def _design(self) -> Design:
-        return site_design(self.plan)
+        return site_design(self.view)
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
         """The columns of the model that read ``by``."""
-        keys = self.plan.selection.by.columns if self.plan.selection.by else frozenset()
+        keys = self.view.selection.by.columns if self.view.selection.by else frozenset()
         return tuple(column for column in self._design.columns if any(node.columns & keys for node in column.term))
 
     @cached_property
     def _obstacle(self) -> str | None:
         """The reason why this study can have no estimates by site, if there is one."""
-        plan = self.plan
-        by = plan.parameters.by
+        view = self.view
+        by = view.parameters.by
         terms = {column.term for column in self._columns}
-        if len(plan.sites) < 2:
+        if len(view.sites) < 2:
             return "only one site has rows"
         if not terms:
             return f"{by} is no term of the formula; add it"
@@ -91,10 +91,10 @@ class HeterogeneitySection(Section):
             return f"{by} is in an interaction, so it has no single effect; remove that, or use a subset"
         if len(terms) > 1 or not all(is_plain(term[0]) for term in terms):
             return f"{by} is transformed, or in several terms; use it once, as it is or in factor()"
-        has_intercept_or_baseline = plan.standardisation.centres
+        has_intercept_or_baseline = view.standardisation.centres
         if not has_intercept_or_baseline:
             return f"without an intercept, the coefficients of {by} are no comparisons; keep it in the formula"
-        if len(plan.sites) * len(self._columns) > MAX_ESTIMATES:
+        if len(view.sites) * len(self._columns) > MAX_ESTIMATES:
             return f"the sites and the groups of {by} would give more than {MAX_ESTIMATES}; use fewer"
         return None
 
@@ -102,10 +102,10 @@ class HeterogeneitySection(Section):
     def _results(self) -> tuple[Heterogeneity, ...]:
         if not self._is_active:
             return ()
-        by_site = self.plan.memory(SITE_ESTIMATES)["estimates"]  # (sites, columns, figures of one estimate)
+        by_site = self.view.memory(SITE_ESTIMATES)["estimates"]  # (sites, columns, figures of one estimate)
         by_column = by_site.swapaxes(0, 1).tolist()
         results = []
         for column, figures_by_site in zip(self._columns, by_column, strict=True):
-            effects = list(map(site_effect, self.plan.sites, figures_by_site))
+            effects = list(map(site_effect, self.view.sites, figures_by_site))
             results.append(meta_analysis(column.parts, effects))
         return tuple(results)

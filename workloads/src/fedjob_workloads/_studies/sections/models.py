@@ -1,6 +1,6 @@
 """Choose the class that fits a study's regression: Cox, ordinal, mixed, stratified, or a generalised linear model.
 
-The sections of a study call `model_of` with the *plan*, which has the formula and the kind of outcome that round 1 has
+The sections of a study call `model_of` with the *view*, which has the formula and the kind of outcome that round 1 has
 found. They then use any kind through the interface `Model`.
 """
 
@@ -10,19 +10,19 @@ from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.ordinal import OrdinalModel
 from fedjob_workloads._studies.regression.stratified import StratifiedModel
-from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.cox import CoxModel
 
 
-def model_of(plan: Plan) -> Model:
+def model_of(view: View) -> Model:
     """Return the kind of regression for a study's formula and outcome."""
-    if plan.outcome.model == COX:
-        return CoxModel(plan)
+    if view.outcome.model == COX:
+        return CoxModel(view)
 
-    if plan.outcome.model == ORDINAL:
-        return OrdinalModel(plan)
-    if plan.formula.has_random_intercept:
-        return LinearMixedModel(plan) if plan.outcome.model == "linear" else LogisticMixedModel(plan)
-    if plan.formula.has_site_intercepts:
-        return StratifiedModel(plan)
-    return GlmModel(plan)
+    if view.outcome.model == ORDINAL:
+        return OrdinalModel(view)
+    if view.formula.has_random_intercept:
+        return LinearMixedModel(view) if view.outcome.model == "linear" else LogisticMixedModel(view)
+    if view.formula.has_site_intercepts:
+        return StratifiedModel(view)
+    return GlmModel(view)

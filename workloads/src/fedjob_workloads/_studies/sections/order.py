@@ -6,7 +6,7 @@ of the warnings and notes, and decides which computations wait if an upload is f
 
 from typing import Final
 
-from fedjob_workloads._studies.rounds.plan import Section
+from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.heterogeneity import HeterogeneitySection
 from fedjob_workloads._studies.sections.regression import RegressionSection

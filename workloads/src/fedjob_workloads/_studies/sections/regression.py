@@ -8,7 +8,7 @@ One formula takes several fits, which run side by side as tasks. For ``ill ~ age
     without-2           all but stage, whose several columns are tested together
     within-sites        all terms and a baseline for each site, which shows confounding by site
 
-The *plan* has the formula, its columns (the *design*), and the memory of each task.
+The *view* has the formula, its columns (the *design*), and the memory of each task.
 
 A *term* is a tuple of variables: one for a main effect, several for an interaction, and none for the intercept. A
 column is *aliased* if it follows from others, and so has no estimate.
@@ -30,8 +30,8 @@ from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, E
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, f_test
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.warnings import regression_warnings
-from fedjob_workloads._studies.rounds.plan import DESIGN, Section
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import DESIGN, Section
 from fedjob_workloads._studies.sections.models import model_of
 
 MAIN: Final = "model"
@@ -52,17 +52,17 @@ class RegressionSection(Section):
     @cached_property
     def model(self) -> Model:
         """The kind of regression."""
-        return model_of(self.plan)
+        return model_of(self.view)
 
     @property
     def is_robust(self) -> bool:
         """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
-        return self.plan.parameters.robust or self.plan.formula.cluster is not None
+        return self.view.parameters.robust or self.view.formula.cluster is not None
 
     @override
     def tasks(self) -> Mapping[str, Task]:
         if not self.model.is_ready:
-            return {DESIGN: self.plan.standardisation, **self.model.preparations()}
+            return {DESIGN: self.view.standardisation, **self.model.preparations()}
         return {name: estimator for name, (_, estimator) in self._fits.items()}
 
     @override
@@ -71,18 +71,18 @@ class RegressionSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        yield from regression_warnings(self.plan, self._regression)
+        yield from regression_warnings(self.view, self._regression)
         yield from self.model.warnings(self._estimates[MAIN])
 
     @override
     def notes(self) -> Iterator[str]:
-        cluster = self.plan.formula.cluster
-        if cluster and cluster.columns and self.plan.site_count > 1:  # cluster(.site) reads no column
+        cluster = self.view.formula.cluster
+        if cluster and cluster.columns and self.view.site_count > 1:  # cluster(.site) reads no column
             yield f"clusters lie within sites: the same value of {cluster.text} at two sites counts as two clusters"
-        if self._site_may_confound and self.plan.clearance:
-            term = ".site" if self.plan.outcome.model == ORDINAL else "strata(.site)"
+        if self._site_may_confound and self.view.clearance:
+            term = ".site" if self.view.outcome.model == ORDINAL else "strata(.site)"
             note = f"a project does not check whether the site confounds the model; to see that, add {term}"
-            if self.plan.outcome.model != "logistic":
+            if self.view.outcome.model != "logistic":
                 note += ", which this kind of model allows only if each site alone has enough patients in every group"
             yield note
         if self._is_too_wide_to_refit:
@@ -93,7 +93,7 @@ class RegressionSection(Section):
         """The main effects. Without an intercept or a baseline, a term alone would compare nothing."""
         if not self._has_intercept_or_baseline:
             return []
-        return [term for term in self.plan.formula.terms if len(term) == 1]
+        return [term for term in self.view.formula.terms if len(term) == 1]
 
     @cached_property
     def _tested_terms(self) -> list[Term]:
@@ -101,7 +101,7 @@ class RegressionSection(Section):
 
         A main effect with a single column needs none, since the p value of its coefficient tests the same.
         """
-        terms = self.plan.formula.terms
+        terms = self.view.formula.terms
         keys_by_term = [{variable.key for variable in term} for term in terms]
         tested = []
         for term, keys in zip(terms, keys_by_term, strict=True):
@@ -115,28 +115,28 @@ class RegressionSection(Section):
     def _positions(self) -> dict[Term, list[int]]:
         """The positions of each term's columns in the design."""
         positions: dict[Term, list[int]] = {}
-        for position, column in enumerate(self.plan.design.columns):
+        for position, column in enumerate(self.view.design.columns):
             positions.setdefault(column.term, []).append(position)
         return positions
 
     @property
     def _has_intercept_or_baseline(self) -> bool:
-        return self.plan.standardisation.centres
+        return self.view.standardisation.centres
 
     @property
     def _is_too_wide_to_refit(self) -> bool:
-        return len(self._tested_terms) * len(self.plan.design) ** 2 > MAX_REFITTED
+        return len(self._tested_terms) * len(self.view.design) ** 2 > MAX_REFITTED
 
     @property
     def _compares_deviances(self) -> bool:
         return self.model.has_comparable_deviances and not self.is_robust and not self._is_too_wide_to_refit
 
     def _all_but(self, term: Term) -> list[Term]:
-        return [other for other in self.plan.formula.terms if other != term]
+        return [other for other in self.view.formula.terms if other != term]
 
     def _fit_name(self, terms: list[Term]) -> str:
         """Name the fit of no term, one, all but one, or all."""
-        all_terms = self.plan.formula.terms
+        all_terms = self.view.formula.terms
         if len(terms) == len(all_terms):
             return MAIN
         if not terms:
@@ -149,7 +149,7 @@ class RegressionSection(Section):
     @cached_property
     def _fits(self) -> dict[str, _Fit]:
         """All fits, by the names of their tasks."""
-        all_terms = self.plan.formula.terms
+        all_terms = self.view.formula.terms
         term_lists = [list(all_terms)]
         term_lists += [[term] for term in self._crude_terms]
         if self.model.has_comparable_deviances:
@@ -160,25 +160,25 @@ class RegressionSection(Section):
         fits = {}
         for terms in term_lists:
             name = self._fit_name(terms)
-            design = self.plan.design.only({(), *terms})  # the empty term is the intercept
+            design = self.view.design.only({(), *terms})  # the empty term is the intercept
             fits[name] = _Fit(design, self.model.estimator(design, is_robust=self.is_robust and name != NULL))
         # In a project, the difference between this fit and the main one could show the sums of a small site.
-        if self._site_may_confound and not self.plan.clearance:
-            design = self.plan.design.only(set(all_terms))
+        if self._site_may_confound and not self.view.clearance:
+            design = self.view.design.only(set(all_terms))
             if estimator := self.model.within_sites(design):
                 fits[WITHIN_SITES] = _Fit(design, estimator)
         return fits
 
     @property
     def _site_may_confound(self) -> bool:
-        formula = self.plan.formula
+        formula = self.view.formula
         if formula.adjusts_for_site or formula.has_site_term:
             return False
-        return bool(formula.terms) and self.plan.site_count > 1 and self._has_intercept_or_baseline
+        return bool(formula.terms) and self.view.site_count > 1 and self._has_intercept_or_baseline
 
     @cached_property
     def _estimates(self) -> dict[str, Estimates]:
-        return {name: estimator.estimates(self.plan.memory(name)) for name, (_, estimator) in self._fits.items()}
+        return {name: estimator.estimates(self.view.memory(name)) for name, (_, estimator) in self._fits.items()}
 
     def _crude_effect(self, column: Column) -> Effect | None:
         if column.term not in self._crude_terms:
@@ -202,7 +202,7 @@ class RegressionSection(Section):
 
     @property
     def _kind_of_errors(self) -> Literal["Model", "Robust", "Clustered"]:
-        if self.plan.formula.cluster:
+        if self.view.formula.cluster:
             return "Clustered"
         return "Robust" if self.is_robust else "Model"
 
@@ -220,7 +220,7 @@ class RegressionSection(Section):
             raise AlgorithmError(f"{NOT_CONVERGED}; look for extreme values, or use fewer terms")
         if main.clusters == 1:
             raise AlgorithmError("all rows are in one cluster, which gives no standard errors; remove cluster()")
-        columns = self.plan.design.columns
+        columns = self.view.design.columns
         coefficients = tuple(
             Coefficient(
                 parts=column.parts,

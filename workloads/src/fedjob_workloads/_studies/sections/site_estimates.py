@@ -29,8 +29,8 @@ from fedjob_protocol.algorithms import Sum
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
-from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.sections.site_fit import fit_alone
 
 
@@ -63,7 +63,7 @@ def site_effect(client: int, slot: Sequence[float]) -> SiteEffect:
 class SiteEstimates(Task):
     """The task that leaves the slots of all sites in its memory, as ``estimates``."""
 
-    plan: Plan
+    view: View
     design: Design
     """All columns of the model that a site fits alone."""
     columns: tuple[Column, ...]
@@ -71,7 +71,7 @@ class SiteEstimates(Task):
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        sites = len(self.plan.sites)
+        sites = len(self.view.sites)
         about = "this site's own effect of by and its error, which masks do not hide"
         return {
             "estimates": Sum((sites, len(self.columns), 4), about=about),
@@ -81,11 +81,11 @@ class SiteEstimates(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        cluster = self.plan.formula.cluster
+        cluster = self.view.formula.cluster
         if cluster and not cluster.columns:  # with cluster(.site), all rows here would be a single cluster
             frame = replace(frame, clusters=None)
         slots, is_adjusted = self._answer(frame)
-        is_this_site = np.equal(self.plan.sites, frame.client).astype(float)
+        is_this_site = np.equal(self.view.sites, frame.client).astype(float)
         statuses = slots[:, 0]
         has_estimate = (statuses == _Status.ESTIMATED).any()
         return {
@@ -108,7 +108,7 @@ class SiteEstimates(Task):
 
     @property
     def _crude_estimate_tells_counts(self) -> bool:
-        outcome = self.plan.outcome
+        outcome = self.view.outcome
         if outcome.model == COX:  # a hazard ratio also depends on the times
             return False
         return bool(outcome.levels) or self._counts_events
@@ -116,7 +116,7 @@ class SiteEstimates(Task):
     @property
     def _counts_events(self) -> bool:
         """True if the outcome is yes or no, or is a count, whose model has the minimum 0."""
-        outcome = self.plan.outcome
+        outcome = self.view.outcome
         return bool(outcome.events) or model_traits(outcome.model).minimum == 0
 
     def _empty_slots(self, status: _Status) -> Floats:
@@ -126,9 +126,9 @@ class SiteEstimates(Task):
         """Yield the number of clusters, and of patients, in each cell."""
         (treatment,) = self.columns[0].term  # all columns belong to this one main effect
         groups = frame.values[treatment.key].data
-        y = self.plan.outcome.values(frame)
+        y = self.view.outcome.values(frame)
         clusters = np.arange(len(frame)) if frame.clusters is None else frame.clusters
-        is_discrete = bool(self.plan.outcome.levels) or _has_at_most_two_values(y)
+        is_discrete = bool(self.view.outcome.levels) or _has_at_most_two_values(y)
         for group in np.unique(groups):
             in_group = groups == group
             patients = patients_of(frame.patients, in_group)
@@ -138,7 +138,7 @@ class SiteEstimates(Task):
 
     def _cells_of_group(self, y: Floats, *, is_discrete: bool) -> Iterator[Any]:
         """Yield a mask for each cell of one treatment. Without events, or with only events, one of them is empty."""
-        outcome = self.plan.outcome
+        outcome = self.view.outcome
         if is_discrete:
             yield from (y == value for value in np.unique(y))
         else:
@@ -157,15 +157,15 @@ class SiteEstimates(Task):
         if min(self._cell_sizes(frame)) < fewest_patients:
             return self._empty_slots(_Status.SMALL), False
         slots = self._empty_slots(_Status.NOT_ESTIMABLE)
-        y = self.plan.outcome.values(frame)
+        y = self.view.outcome.values(frame)
         present = [column for column in self.columns if _occurs(column, frame)]
-        is_outcome_constant = y.min() == y.max() and self.plan.outcome.model != COX  # survival times still differ
+        is_outcome_constant = y.min() == y.max() and self.view.outcome.model != COX  # survival times still differ
         if not present or is_outcome_constant:
             return slots, False
         # A fit drops each column that follows from earlier ones. The treatment comes last, so that it gets no estimate,
         # rather than a misleading one, if its reference level is absent here or a covariate says the same.
         others = [column for column in self.design.columns if column not in self.columns]
-        fit = fit_alone(self.plan, replace(self.design, columns=(*others, *present)), frame)
+        fit = fit_alone(self.view, replace(self.design, columns=(*others, *present)), frame)
         effects = [fit.effect(len(others) + position) for position in range(len(present))]
         if any(effect.reason not in (None, SEPARATED) for effect in effects):
             return slots, False

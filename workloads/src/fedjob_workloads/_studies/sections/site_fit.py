@@ -1,7 +1,7 @@
 """Fit a study's formula to the rows of one site, at that site, for the parameter ``siteEstimates``.
 
 The same tasks that fit the pooled model over many rounds run here in a local loop, with the site's own sums as the
-totals. Nothing is sent. The *plan* has the formula and the levels of all sites, the *frame* has this site's analysed
+totals. Nothing is sent. The *view* has the formula and the levels of all sites, the *frame* has this site's analysed
 rows, and a *design* lists the columns of the model.
 """
 
@@ -17,42 +17,42 @@ from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_
 from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmLikelihood, site_intercept
 from fedjob_workloads._studies.regression.ordinal import OrdinalLikelihood
-from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.sections.models import model_of
 
 
-def site_design(plan: Plan) -> Design:
+def site_design(view: View) -> Design:
     """Return the columns of the formula at one site, where ``.site`` is the intercept and ``age:.site`` is ``age``."""
-    without_site = (tuple(variable for variable in term if variable.key != SITE) for term in plan.formula.terms)
+    without_site = (tuple(variable for variable in term if variable.key != SITE) for term in view.formula.terms)
     terms = [term for term in dict.fromkeys(without_site) if term]
     terms.sort(key=len)  # main effects before interactions
     variables = (variable for term in terms for variable in term)
-    levels = {variable.key: plan.levels(variable) for variable in variables if variable.key in plan.factors}
-    columns = coded_columns(terms, levels, has_intercept=True, worded=plan.worded)
-    if plan.outcome.model not in (COX, ORDINAL):  # these have a baseline in place of the intercept
+    levels = {variable.key: view.levels(variable) for variable in variables if variable.key in view.factors}
+    columns = coded_columns(terms, levels, has_intercept=True, worded=view.worded)
+    if view.outcome.model not in (COX, ORDINAL):  # these have a baseline in place of the intercept
         intercept = Column()
         columns = (intercept, *columns)
-    return Design(columns, plan.formula.offsets)
+    return Design(columns, view.formula.offsets)
 
 
-def fit_alone(plan: Plan, design: Design, frame: Frame) -> Estimates:
+def fit_alone(view: View, design: Design, frame: Frame) -> Estimates:
     """Return the model of a site's rows, with robust errors if the study has them."""
     standardisation = Standardisation(design, len(frame), centres=True)
     standardised = standardisation.standardised(_run_locally(standardisation, frame))
-    fit = _fit(plan, standardised, frame)
-    is_robust = plan.parameters.robust or plan.formula.cluster is not None
+    fit = _fit(view, standardised, frame)
+    is_robust = view.parameters.robust or view.formula.cluster is not None
     fit = replace(fit, rows=len(frame), is_robust=is_robust)
     return fit.estimates(_run_locally(fit, frame))
 
 
-def _fit(plan: Plan, design: Design, frame: Frame) -> NewtonFit:
+def _fit(view: View, design: Design, frame: Frame) -> NewtonFit:
     """Return the task that fits the study's kind of model. An ordinal one has only the levels that occur here."""
-    outcome = plan.outcome
+    outcome = view.outcome
     offset = design.offset(frame)
     if outcome.model == COX:
-        return cast("NewtonFit", model_of(plan).within_sites(design))
+        return cast("NewtonFit", model_of(view).within_sites(design))
     if outcome.model == ORDINAL:
         codes, counts = np.unique(frame.codes(outcome.variable, outcome.levels), return_counts=True)
         local_outcome = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))

@@ -5,7 +5,7 @@ of all sites, and then for a *life table*: the events and the rows at risk at ea
 parameter ``by``. That gives Kaplan-Meier curves and the log-rank test. After the main fit, one more task tests whether
 the hazards are proportional. Whatever a site's policy rules out is left out with a note.
 
-A *task* is a computation over several rounds. The *plan* has the formula, and each task's results as its *memory*.
+A *task* is a computation over several rounds. The *view* has the formula, and each task's results as its *memory*.
 """
 
 from collections.abc import Iterator, Mapping
@@ -23,8 +23,8 @@ from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
 from fedjob_workloads._studies.regression.fit import has_converged
-from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
 from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
@@ -50,9 +50,9 @@ class SurvivalSection(Section):
 
     @override
     def tasks(self) -> Mapping[str, Task]:
-        if not self.plan.is_done(FOLLOW_UP):
+        if not self.view.is_done(FOLLOW_UP):
             return {}
-        overflows = self.plan.memory(MAIN).get(OVERFLOWS, 0)
+        overflows = self.view.memory(MAIN).get(OVERFLOWS, 0)
         if overflows >= MAX_OVERFLOWS:
             problem = "the hazard ratios grow without limit: the terms predict the order of the events (separation)"
             raise AlgorithmError(f"{problem}; use fewer, none that follows from the time, and look for extreme values")
@@ -65,18 +65,18 @@ class SurvivalSection(Section):
 
     @override
     def results(self) -> Mapping[str, Any]:
-        if self.plan.formula.time is None:
+        if self.view.formula.time is None:
             return {}
-        ticks = tuple(map(plain_time, self.plan.memory(LIFE_TABLE).get("ticks", ())))
+        ticks = tuple(map(plain_time, self.view.memory(LIFE_TABLE).get("ticks", ())))
         tests = tuple(test for _, test in self._proportionality_tests if test)
         survival = Survival(curves=self._curves, ticks=ticks, log_rank=self._log_rank, proportional_hazards=tests)
         return {"survival": survival}
 
     @override
     def warnings(self) -> Iterator[str]:
-        if self.plan.formula.time is None:
+        if self.view.formula.time is None:
             return
-        if self._any_site_reports("loses-events") and self.plan.is_done(EVENT_TIMES):
+        if self._any_site_reports("loses-events") and self.view.is_done(EVENT_TIMES):
             problem = "rows that start and stop within one step of timeGrid are left out with their events"
             yield f"{problem}, which is a bias if a patient has several rows; use a finer grid, or exact times"
         if names := self._non_proportional_terms():
@@ -90,11 +90,11 @@ class SurvivalSection(Section):
 
     @override
     def notes(self) -> Iterator[str]:
-        formula = self.plan.formula
-        grid = self.plan.parameters.time_grid
+        formula = self.view.formula
+        grid = self.view.parameters.time_grid
         if formula.time is None:
             return
-        if grid and self.plan.is_done(EVENT_TIMES):
+        if grid and self.view.is_done(EVENT_TIMES):
             is_exact = is_stratified_by_site(formula)
             where = "in the curves, but not in the model" if is_exact else "in the model, its tests and the curves"
             yield f"times are rounded up to multiples of {grid:.15g} (timeGrid) {where}"
@@ -110,8 +110,8 @@ class SurvivalSection(Section):
             yield f"there are no survival curves and no log-rank test: {reason}"
 
     def _curve_notes(self) -> Iterator[str]:
-        formula = self.plan.formula
-        by = self.plan.selection.by
+        formula = self.view.formula
+        by = self.view.selection.by
         if by and not self._levels:
             if self._any_site_reports("small-group"):
                 reason = "a group is too small at a site"
@@ -141,11 +141,11 @@ class SurvivalSection(Section):
 
     def _any_site_reports(self, name: str) -> bool:
         """Return whether any site has raised a flag in its summary of the follow-up."""
-        return bool(self.plan.memory(FOLLOW_UP)[name])
+        return bool(self.view.memory(FOLLOW_UP)[name])
 
     @cached_property
     def _model(self) -> CoxModel:
-        return CoxModel(self.plan)
+        return CoxModel(self.view)
 
     @property
     def _obstacle_to_curves(self) -> str | None:
@@ -159,10 +159,10 @@ class SurvivalSection(Section):
     @cached_property
     def _levels(self) -> Levels:
         """The groups that get a curve each; empty if there is one curve for all rows."""
-        by = self.plan.selection.by
+        by = self.view.selection.by
         if by is None or self._any_site_reports("small-group"):
             return ()
-        levels = self.plan.levels(by)
+        levels = self.view.levels(by)
         return levels if len(levels) <= MAX_CURVES else ()
 
     @cached_property
@@ -173,21 +173,21 @@ class SurvivalSection(Section):
         timeline = self._model.event_times.timeline
         if timeline is None:
             return None
-        table = LifeTable(self.plan, timeline, self._levels)
+        table = LifeTable(self.view, timeline, self._levels)
         size = sum(np.prod(total.shape) for total in table.ask(memory={}).values())
         return table if size <= MAX_EXACT else None
 
     @property
     def _points_by_group(self) -> Any:
         """The number of times with an event in each group."""
-        return np.count_nonzero(self.plan.memory(LIFE_TABLE)["events"], axis=1)
+        return np.count_nonzero(self.view.memory(LIFE_TABLE)["events"], axis=1)
 
     @cached_property
     def _curves(self) -> tuple[SurvivalCurve, ...]:
         if self._life_table is None:
             return ()
         groups = self._levels or (None,)  # None stands for all rows
-        memory = self.plan.memory(LIFE_TABLE)
+        memory = self.view.memory(LIFE_TABLE)
         most_points = self._most_points(len(groups))
         curves = []
         for position, group in enumerate(groups):
@@ -198,8 +198,8 @@ class SurvivalSection(Section):
     def _most_points(self, groups: int) -> int:
         """Return the highest limit on the points of each curve with which all results fit into their record."""
         # A coefficient takes as many bytes as about five points, and a cell of Table 1 as one.
-        coefficients = len(self.plan.design)
-        table_cells = len(self.plan.selection.variables) * (groups + 2)
+        coefficients = len(self.view.design)
+        table_cells = len(self.view.selection.variables) * (groups + 2)
         room = max(MAX_POINTS - 5 * coefficients - table_cells, 200)
         # With curves of 50 and 400 points and room for 200, the limit is 150: the short curve keeps all its points.
         limits = np.arange(1, room + 1)
@@ -208,26 +208,26 @@ class SurvivalSection(Section):
 
     @cached_property
     def _log_rank(self) -> HypothesisTest | None:
-        by = self.plan.parameters.by
+        by = self.view.parameters.by
         if not by or len(self._curves) < 2:
             return None
-        counts = self.plan.memory(LIFE_TABLE)
+        counts = self.view.memory(LIFE_TABLE)
         return log_rank(by, counts["events"], counts["at-risk"])
 
     @cached_property
     def _proportionality(self) -> Proportionality | None:
         """The task that tests for proportional hazards, once the main fit has converged."""
-        plan = self.plan
-        if not has_converged(plan.memory(MAIN)) or not plan.formula.terms:
+        view = self.view
+        if not has_converged(view.memory(MAIN)) or not view.formula.terms:
             return None
-        typical_time = float(plan.memory(FOLLOW_UP)["time"]) or 1.0
-        likelihood = replace(self._model.likelihood(plan.design), typical_time=typical_time)
-        return Proportionality(likelihood, plan.memory(MAIN))
+        typical_time = float(view.memory(FOLLOW_UP)["time"]) or 1.0
+        likelihood = replace(self._model.likelihood(view.design), typical_time=typical_time)
+        return Proportionality(likelihood, view.memory(MAIN))
 
     @cached_property
     def _proportionality_tests(self) -> list[tuple[str, HypothesisTest | None]]:
         """The name and the test of proportional hazards of each term, and last of all terms together."""
         if self._proportionality is None:
             return []
-        estimates = self._model.estimator(self.plan.design).estimates(self.plan.memory(MAIN))
-        return self._proportionality.tests(self.plan.memory(PROPORTIONALITY), without=estimates.reasons)
+        estimates = self._model.estimator(self.view.design).estimates(self.view.memory(MAIN))
+        return self._proportionality.tests(self.view.memory(PROPORTIONALITY), without=estimates.reasons)

@@ -5,7 +5,7 @@ It chooses the variables, and runs two tasks: the *moments* give counts, means a
 the levels of the parameter ``by``. A variable is *measured* if it has other numbers than 0 and 1. If a site has too few
 patients in some cell, a variable is shown only overall or not at all, and a note says so.
 
-The *plan* has the formula, the levels of each variable by its *key* (its normalised text), and each task's results.
+The *view* has the formula, the levels of each variable by its *key* (its normalised text), and each task's results.
 """
 
 import math
@@ -23,8 +23,8 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_result import Characteristic, Group, Summary, TableOne
 from fedjob_protocol._schemas.withheld import CAUSE
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_workloads._studies.rounds.plan import Section
 from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.table_one.differences import standardised_difference
 from fedjob_workloads._studies.table_one.moments import Moments
 from fedjob_workloads._studies.table_one.quantiles import Distribution, Quartiles
@@ -43,7 +43,7 @@ class TableOneSection(Section):
     @override
     def tasks(self) -> Mapping[str, Task]:
         tasks: dict[str, Task] = {MOMENTS: self._moments}
-        if self.plan.is_done(MOMENTS) and self._distributions:
+        if self.view.is_done(MOMENTS) and self._distributions:
             tasks[QUARTILES] = Quartiles(self._distributions)
         return tasks
 
@@ -64,7 +64,7 @@ class TableOneSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        by = self.plan.selection.by
+        by = self.view.selection.by
         if by and len(self._groups) < 2:
             yield f"by: {by.text} has fewer than two values in the analysed rows, so no groups are compared"
 
@@ -76,14 +76,14 @@ class TableOneSection(Section):
         undivided = [node.text for node, count in shown_groups.items() if count == 1]
         approximate = [samples.variable.text for (samples, _), (_, is_exact) in self._quartiles.items() if not is_exact]
 
-        cause = CAUSE if self.plan.clearance else "a site has too few rows in some cell (statistics.allowSmallGroups)"
+        cause = CAUSE if self.view.clearance else "a site has too few rows in some cell (statistics.allowSmallGroups)"
         if surplus:
             yield f"Table 1 has no room for {shortened(surplus, 10)}"
         if withheld:
             yield f"Table 1 lacks {shortened(withheld, 10)}, since {cause}"
         if undivided and self._groups:
             yield f"Table 1 does not divide {shortened(undivided, 10)} by group, since {cause}"
-        if not self.plan.has_quantiles:
+        if not self.view.has_quantiles:
             yield "Table 1 has no medians, since a site does not tell them (statistics.allowQuantiles)"
         elif any(not self._has_quartiles(*cell) for cell in self._measured_cells):
             yield (
@@ -97,12 +97,12 @@ class TableOneSection(Section):
     @cached_property
     def _groups(self) -> Mapping[str, int]:
         """The number of rows with each level of ``by``."""
-        by = self.plan.selection.by
+        by = self.view.selection.by
         if by is None:
             return {}
-        if by.key not in self.plan.level_rows or len(self.plan.level_rows[by.key]) > MAX_GROUPS:
+        if by.key not in self.view.level_rows or len(self.view.level_rows[by.key]) > MAX_GROUPS:
             raise FormulaError(f"by: {by.text} has dates, or more than {MAX_GROUPS} values; name a column of groups")
-        return self.plan.level_rows[by.key]
+        return self.view.level_rows[by.key]
 
     @property
     def _max_variables(self) -> int:
@@ -111,48 +111,48 @@ class TableOneSection(Section):
     @cached_property
     def _described(self) -> list[Node]:
         """The variables of the table: those of the formula in its order, then those of the parameter ``describe``."""
-        plan = self.plan
-        nodes = [node for variable in plan.formula.variables for node in self._shown_for(variable)]
-        nodes += map(column, plan.parameters.describe)
+        view = self.view
+        nodes = [node for variable in view.formula.variables for node in self._shown_for(variable)]
+        nodes += map(column, view.parameters.describe)
         # Leave out the column of the groups, the time of entry and all dates. The outcome stays even if it is `by`.
-        hidden = {node.key for node in (plan.selection.by, plan.formula.start) if node}
-        hidden.discard(plan.formula.outcome.key)
-        hidden |= plan.dates
+        hidden = {node.key for node in (view.selection.by, view.formula.start) if node}
+        hidden.discard(view.formula.outcome.key)
+        hidden |= view.dates
         return [node for node in distinct(nodes) if node.key not in hidden]
 
     def _shown_for(self, variable: Node) -> Iterator[Node]:
         """Yield the columns of a variable, and then itself if it says more: ``cut(age, …)``, but not ``log(age)``."""
-        plan = self.plan
+        view = self.view
         columns = [node for node in variable.walk() if node.kind == "Column"]
         is_computed = functions.source_column(variable) is None
         is_relabelled = is_computed and variable.is_call(*functions.FACTORS)
         if not is_relabelled:
             yield from columns
-        has_dates = any(node.key in plan.dates for node in columns)
-        is_response = variable in (plan.formula.outcome, plan.formula.time)
-        says_more = variable.key in plan.factors or has_dates or is_response
+        has_dates = any(node.key in view.dates for node in columns)
+        is_response = variable in (view.formula.outcome, view.formula.time)
+        says_more = variable.key in view.factors or has_dates or is_response
         if is_computed and says_more:
             yield variable
 
     @cached_property
     def _moments(self) -> Moments:
-        plan = self.plan
-        by = plan.selection.by
+        view = self.view
+        by = view.selection.by
         groups = tuple(self._groups)
         variables = []
         for node in self._described[: self._max_variables]:
-            levels = tuple(plan.level_rows.get(node.key, ()))
-            if levels or node.key not in plan.factors:  # the sites may have withheld all levels of a factor
+            levels = tuple(view.level_rows.get(node.key, ()))
+            if levels or node.key not in view.factors:  # the sites may have withheld all levels of a factor
                 variables.append(Samples(node, levels, by, groups))
-        if plan.outcome.events:
-            variables.append(Samples(plan.formula.outcome, (NO, YES), by, groups, outcome=plan.outcome))
-        return Moments(variables, checks_tails=self._is_whole_sample and plan.has_quantiles)
+        if view.outcome.events:
+            variables.append(Samples(view.formula.outcome, (NO, YES), by, groups, outcome=view.outcome))
+        return Moments(variables, checks_tails=self._is_whole_sample and view.has_quantiles)
 
     @property
     def _is_whole_sample(self) -> bool:
         """True if the study analyses all rows of a project, as they were first frozen."""
-        offered, _eligible, analysed = self.plan.counts["rows"]
-        clearance = self.plan.clearance
+        offered, _eligible, analysed = self.view.counts["rows"]
+        clearance = self.view.clearance
         return bool(clearance and not clearance.has_changed_cohort and analysed == offered)
 
     @property
@@ -161,26 +161,26 @@ class TableOneSection(Section):
         return [(samples, group) for samples in self._measured for group in range(len(self._tables[samples]))]
 
     def _has_quartiles(self, samples: Samples, group: int) -> bool:
-        if not self.plan.clearance:
+        if not self.view.clearance:
             return True
         if group or not self._moments.checks_tails:
             return False
-        return not self.plan.memory(MOMENTS)["short"][self._moments.variables.index(samples)]
+        return not self.view.memory(MOMENTS)["short"][self._moments.variables.index(samples)]
 
     @cached_property
     def _tables(self) -> dict[Samples, Floats]:
         """For each variable a row per group: the counts of its levels, or count, sum and squared deviations."""
-        return dict(zip(self._moments.variables, self._moments.tables(self.plan.memory(MOMENTS)), strict=True))
+        return dict(zip(self._moments.variables, self._moments.tables(self.view.memory(MOMENTS)), strict=True))
 
     @cached_property
     def _measured(self) -> list[Samples]:
-        flags = self.plan.memory(MOMENTS)["is_measured"]
+        flags = self.view.memory(MOMENTS)["is_measured"]
         return [samples for samples, flag in zip(self._moments.variables, flags, strict=True) if flag]
 
     @cached_property
     def _distributions(self) -> list[Distribution]:
         """The variables and groups whose quartiles are searched."""
-        if not self.plan.has_quantiles:
+        if not self.view.has_quantiles:
             return []
         distributions = []
         for samples in self._measured:
@@ -197,7 +197,7 @@ class TableOneSection(Section):
         if not self._distributions:
             return {}
         keys = [(distribution.samples, distribution.group) for distribution in self._distributions]
-        quartiles = Quartiles(self._distributions).quartiles(self.plan.memory(QUARTILES))
+        quartiles = Quartiles(self._distributions).quartiles(self.view.memory(QUARTILES))
         return dict(zip(keys, quartiles, strict=True))
 
     def _characteristic(self, samples: Samples) -> Characteristic:
@@ -205,7 +205,7 @@ class TableOneSection(Section):
         overall, *groups = (self._summary(samples, group) for group in range(len(self._tables[samples])))
         levels = samples.levels
         if not levels and overall.counts:  # a number with only 0 and 1
-            levels = ("no", "yes") if variable.key in self.plan.worded else (NO, YES)
+            levels = ("no", "yes") if variable.key in self.view.worded else (NO, YES)
         return Characteristic(
             variable=label((variable,)),
             column=functions.source_column(variable),
@@ -217,7 +217,7 @@ class TableOneSection(Section):
         )
 
     def _role(self, variable: Node) -> Literal["Baseline", "Outcome", "Time"]:
-        formula = self.plan.formula
+        formula = self.view.formula
         covariates = (covariate for term in formula.terms for covariate in term)
         if any(variable.columns <= covariate.columns for covariate in covariates):
             return "Baseline"
@@ -228,7 +228,7 @@ class TableOneSection(Section):
         return "Baseline"
 
     def _summary(self, samples: Samples, group: int) -> Summary:
-        group_sizes = [self.plan.rows, *self._groups.values()]
+        group_sizes = [self.view.rows, *self._groups.values()]
         size = group_sizes[group]
         cells = self._tables[samples][group].tolist()
         if samples.levels:

@@ -6,7 +6,7 @@ to that, or the times must be rounded to a *grid*. The *timeline* of all event t
 
 An evaluation *overflows* if a hazard is too large or small for a float, and its step is then halved.
 
-The *plan* has the formula and the results of earlier rounds. A *design* lists the columns of one fit.
+The *view* has the formula and the results of earlier rounds. A *design* lists the columns of one fit.
 """
 
 from collections.abc import Iterator, Mapping
@@ -37,47 +37,47 @@ class CoxModel(Model):
     @cached_property
     def event_times(self) -> EventTimes:
         """The task that finds the timeline of all sites' events."""
-        return EventTimes(self.plan)
+        return EventTimes(self.view)
 
     @property
     def may_sum_by_time(self) -> bool:
         """True if the sites can be asked for sums by time. Each decides itself whether a grid is wide enough."""
-        all_sites_consent = self.plan.has_event_times
-        return all_sites_consent or self.plan.parameters.time_grid is not None
+        all_sites_consent = self.view.has_event_times
+        return all_sites_consent or self.view.parameters.time_grid is not None
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        if is_stratified_by_site(self.plan.formula):
-            return {FOLLOW_UP: FollowUp(self.plan)}
+        if is_stratified_by_site(self.view.formula):
+            return {FOLLOW_UP: FollowUp(self.view)}
         if not self.may_sum_by_time:
             raise AlgorithmError(NO_CONSENT)
-        return {FOLLOW_UP: FollowUp(self.plan), EVENT_TIMES: self.event_times}
+        return {FOLLOW_UP: FollowUp(self.view), EVENT_TIMES: self.event_times}
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        return _CoxFit(self.likelihood(design, is_robust=is_robust), self.plan.rows, is_robust)
+        return _CoxFit(self.likelihood(design, is_robust=is_robust), self.view.rows, is_robust)
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return _CoxFit(self._within_sites(design), self.plan.rows)
+        return _CoxFit(self._within_sites(design), self.view.rows)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:
-        has_intervals = self.plan.formula.start is not None  # Surv(start, stop, event)
-        if self.plan.parameters.robust and has_intervals and not self.plan.formula.cluster:
+        has_intervals = self.view.formula.start is not None  # Surv(start, stop, event)
+        if self.view.parameters.robust and has_intervals and not self.view.formula.cluster:
             yield "the robust errors take each row for a patient; if a patient has several, add cluster(id)"
 
     def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:
         """Return the partial likelihood of some columns; raise `AlgorithmError` if a round cannot hold its sums."""
-        if is_stratified_by_site(self.plan.formula):
+        if is_stratified_by_site(self.view.formula):
             return self._within_sites(design)
         timeline = self.event_times.timeline
         sums_per_cell = len(design) + 1  # of the risks, and of their product with each column
         if timeline is None or len(timeline.cells) * sums_per_cell >= MAX_EXACT:
             problem = "the events have too many different times to add up each column of the model at each of them"
-            remedy = "use a wider timeGrid" if self.plan.parameters.time_grid else USE_GRID
+            remedy = "use a wider timeGrid" if self.view.parameters.time_grid else USE_GRID
             raise AlgorithmError(f"{problem}; {remedy}, or {STRATIFY}")
-        offset = float(self.plan.memory(FOLLOW_UP)["offset"])
+        offset = float(self.view.memory(FOLLOW_UP)["offset"])
         return AcrossSites(
             design=design, event_times=self.event_times, timeline=timeline, mean_offset=offset, is_robust=is_robust
         )
@@ -85,8 +85,8 @@ class CoxModel(Model):
     def _within_sites(self, design: Design) -> CoxLikelihood:
         # This fit is compared with the main one to find confounding by site. If that uses the grid, this one must
         # too, or the effect of the rounding would look like confounding.
-        grid = None if is_stratified_by_site(self.plan.formula) else self.plan.parameters.time_grid
-        return WithinSites(design=design, outcome=self.plan.outcome, grid=grid)
+        grid = None if is_stratified_by_site(self.view.formula) else self.view.parameters.time_grid
+        return WithinSites(design=design, outcome=self.view.outcome, grid=grid)
 
 
 class _CoxFit(NewtonFit):

@@ -20,8 +20,8 @@ from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.sketch import LIMB_BITS, listed, sketch, sketch_shape
@@ -38,7 +38,7 @@ _LIMB_SHIFTS: Final = LIMB_BITS * np.arange(3)
 class EventTimes(Task):
     """The task that finds the timeline. Under masks, its sums do not tell at which site an event was."""
 
-    plan: Plan
+    view: View
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
@@ -49,7 +49,7 @@ class EventTimes(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        times = shared_times(frame, self.plan.outcome)
+        times = shared_times(frame, self.view.outcome)
         stops = times.stop[times.has_event]
         local = timeline_of(self._strata(frame)[times.has_event], stops, events=np.ones(len(stops)), tolerance=0.0)
         keys = np.column_stack([local.strata, _as_limbs(local.times)])
@@ -75,7 +75,7 @@ class EventTimes(Task):
     @cached_property
     def timeline(self) -> Timeline | None:
         """The result, once the task is done; ``None`` if the times are too many."""
-        memory = self.plan.memory(EVENT_TIMES)
+        memory = self.view.memory(EVENT_TIMES)
         if "times" not in memory:
             return None
         if not len(memory["times"]):
@@ -87,22 +87,22 @@ class EventTimes(Task):
     def risk_sets(self, frame: Frame) -> RiskSets:
         """Return a site's part of the risk sets of all sites, or raise `DisclosureError`."""
         timeline = self.timeline
-        outcome = self.plan.outcome
+        outcome = self.view.outcome
         assert timeline is not None
         timeline_bytes = [np.asarray(part).tobytes() for part in timeline]  # arrays cannot be hashed
         cache_key = (EVENT_TIMES, outcome, *self._levels.values(), *timeline_bytes)
         return frame.once(cache_key, lambda: RiskSets(timeline, self._strata(frame), shared_times(frame, outcome)))
 
     def _shape(self, memory: Memory) -> tuple[int, int]:
-        capacity = min(CAPACITIES[_attempt(memory)], self.plan.rows)
+        capacity = min(CAPACITIES[_attempt(memory)], self.view.rows)
         return sketch_shape(capacity, limbs=1 + len(_LIMB_SHIFTS))  # one limb is the stratum
 
     @cached_property
     def _levels(self) -> dict[Node, Levels]:
         """The levels of each variable in ``strata()``."""
-        formula = self.plan.formula
+        formula = self.view.formula
         # With strata(.site), only the curves need the times, and they have no strata.
-        levels = {} if is_stratified_by_site(formula) else {node: self.plan.levels(node) for node in formula.strata}
+        levels = {} if is_stratified_by_site(formula) else {node: self.view.levels(node) for node in formula.strata}
         if math.prod(map(len, levels.values())) > 1 << LIMB_BITS:
             raise FormulaError(f"the strata have more than {1 << LIMB_BITS} combinations of levels; use fewer")
         return levels

@@ -20,8 +20,8 @@ from typing_extensions import override
 
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import has_small_group
 from fedjob_workloads._studies.survival.times import NEARLY_TIED, Times, exact_times
 
@@ -39,7 +39,7 @@ _FLAGS: Final = {
 class FollowUp(Task):
     """The task that leaves the two means in its memory, and for each flag whether any site has raised it."""
 
-    plan: Plan
+    view: View
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
@@ -47,18 +47,18 @@ class FollowUp(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        plan = self.plan
-        cluster = self.plan.formula.cluster
-        by = self.plan.selection.by
-        times = exact_times(frame, plan.outcome.values(frame))
+        view = self.view
+        cluster = self.view.formula.cluster
+        by = self.view.selection.by
+        times = exact_times(frame, view.outcome.values(frame))
         # Only Surv(start, stop, event) can give a patient several intervals.
-        has_start = plan.formula.start is not None
+        has_start = view.formula.start is not None
         has_ids = bool(cluster and cluster.columns)  # cluster(id), as opposed to cluster(.site)
         # A row whose start and stop round to the same time has no length, and drops out with its event.
-        loses_events = (times.rounded(plan.parameters.time_grid).has_event != times.has_event).any()
+        loses_events = (times.rounded(view.parameters.time_grid).has_event != times.has_event).any()
         return {
             "time": times.stop.sum(),
-            "offset": plan.standardisation.design.offset(frame).sum(),
+            "offset": view.standardisation.design.offset(frame).sum(),
             "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
             "seems-to-recur": float(has_start and not has_ids and _seems_to_recur(times)),
             "loses-events": float(loses_events),
@@ -67,7 +67,7 @@ class FollowUp(Task):
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        means = {name: totals[name] / self.plan.rows for name in _MEANS}
+        means = {name: totals[name] / self.view.rows for name in _MEANS}
         flags = {name: np.sign(totals[name]) for name in _FLAGS}  # 1 if any site has raised it
         return {DONE: 1, **means, **flags}
 

@@ -21,8 +21,8 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol.algorithms import DisclosureError, Sum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.rounds.plan import Plan
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import has_small_group, shared_times
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 from fedjob_workloads._studies.survival.times import Times, exact_times
@@ -35,7 +35,7 @@ _AXES: Final = 5
 class LifeTable(Task):
     """The task whose memory has a row of each sum for each group, and the ``ticks``."""
 
-    plan: Plan
+    view: View
     timeline: Timeline
     levels: Levels
     """The groups, which are levels of the parameter ``by``. Without any, all rows are one group."""
@@ -59,8 +59,8 @@ class LifeTable(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        times = shared_times(frame, self.plan.outcome)
-        by = self.plan.selection.by
+        times = shared_times(frame, self.view.outcome)
+        by = self.view.selection.by
         groups = frame.codes(by, self.levels) if by and self.levels else np.zeros(len(frame))
         if has_small_group(frame, groups):
             raise DisclosureError(f"a survival curve has fewer than {frame.consent.min_cell} rows; join small groups")
@@ -102,7 +102,7 @@ class LifeTable(Task):
     @cached_property
     def _axes(self) -> Floats:
         """``(axes, ticks)``: multiples of 1, 2 or 5 times a power of ten, in units of ``timeGrid`` if that is set."""
-        grid = self.plan.parameters.time_grid or 0.0
+        grid = self.view.parameters.time_grid or 0.0
         last_event = self.times[-1] or 1.0
         least_step = max(last_event / (MAX_TICKS - 1), grid, self.timeline.tolerance)
         unit = grid if grid > self.timeline.tolerance else 1.0

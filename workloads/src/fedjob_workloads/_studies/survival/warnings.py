@@ -2,7 +2,7 @@
 
 A *competing event* prevents the studied one, yet counts as censored: ``status == "relapse"`` does that to ``dead``. And
 a term that reads the time or the event lets the outcome predict itself. The aggregator calls `survival_warnings` for
-the results, with the *plan*, which has the formula and the levels that the sites have counted in round 1.
+the results, with the *view*, which has the formula and the levels that the sites have counted in round 1.
 """
 
 import re
@@ -17,7 +17,7 @@ from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.rounds.plan import Plan
+from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS, competing_events
 
 _CENSORING: Final = re.compile(
@@ -28,28 +28,28 @@ _CENSORING: Final = re.compile(
 _DEATH: Final = re.compile(r"dead|death|died|deceased")
 
 
-def survival_warnings(plan: Plan) -> Iterator[str]:
+def survival_warnings(view: View) -> Iterator[str]:
     """Yield the warnings about competing events, and about the outcome among the terms."""
-    formula = plan.formula
+    formula = view.formula
     if formula.time is None:
         return
-    if _may_compete(_censored_levels(plan)) or _selects_one_cause(formula.outcome, formula.time):
+    if _may_compete(_censored_levels(view)) or _selects_one_cause(formula.outcome, formula.time):
         yield competing_events(formula.outcome.text)
     yield from _outcome_among_terms(formula, formula.time)
 
 
-def _censored_levels(plan: Plan) -> list[str]:
+def _censored_levels(view: View) -> list[str]:
     """Return the values of the event's column that count as no event, as far as round 1 has counted them."""
-    event = plan.formula.outcome
+    event = view.formula.outcome
     if source_column(event):  # a column as it is
-        return [level for level in plan.outcome.levels if level not in plan.outcome.events]
+        return [level for level in view.outcome.levels if level not in view.outcome.events]
     # The event is an expression such as status == "relapse". Evaluate it once for each level of its column.
     column, *others = distinct(node for node in event.walk() if node.kind == "Column")
-    if others or column.key not in plan.level_rows:
+    if others or column.key not in view.level_rows:
         return []
-    levels = plan.levels(column)
+    levels = view.levels(column)
     codes = np.arange(len(levels), dtype=float)
-    one_row_each = Values(codes, "Category", levels, is_worded=column.key in plan.worded)
+    one_row_each = Values(codes, "Category", levels, is_worded=column.key in view.worded)
     try:
         is_event = evaluate(event, dict.fromkeys(column.columns, one_row_each)).data
     except FormulaError:  # each site has computed it, but the pooled levels may mix words and codes

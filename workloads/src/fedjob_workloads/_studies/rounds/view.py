@@ -1,7 +1,7 @@
-"""The *plan*: all that is known about a running study, read from its state. Also the base class of its sections.
+"""The *view*: all that is known about a running study, read from its state. Also the base class of its sections.
 
 The state consists of *memories*, which are named arrays: one from the *census* of rows and levels in round 1, and one
-for each later *task*, such as a fit. The aggregator and every site build a `Plan` from them in each round. So they
+for each later *task*, such as a fit. The aggregator and every site build a `View` from them in each round. So they
 agree on the outcome, the levels and the columns of the model without a further message.
 
 A variable's *key* is its normalised text. ``by`` is the column whose groups are compared, and ``.site`` is the site as
@@ -30,7 +30,7 @@ DESIGN: Final = "design"
 """The name of the task that standardises the model's columns."""
 
 
-class Plan:
+class View:
     """A view of a study's state, which aggregator and sites derive alike. Any use may raise `FormulaError`."""
 
     def __init__(self, census: Census, memories: Mapping[str, Memory]) -> None:
@@ -126,7 +126,7 @@ def _flagged(names: Iterable[str], flags: Iterable[float]) -> set[str]:
 class Section(ABC):
     """A part of the results, with the tasks that it takes. The study ends when no section has an open task."""
 
-    plan: Plan
+    view: View
 
     def tasks(self) -> Mapping[str, Task]:
         """Return each task whose inputs are ready, by a name without a dot. The study skips those that have ended."""
