@@ -9,7 +9,7 @@ columns to read, and which *variables* to compute. For ``ill ~ log(crp)`` with t
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
-from typing import Annotated, Any, Final, Self, TypeAlias
+from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, WithJsonSchema, model_validator
 
@@ -25,7 +25,10 @@ from fedjob_protocol.wire import Identifier, Line, Message, Number
 STUDY: Final = "Study"
 COX: Final = "cox"
 ORDINAL: Final = "ordinal"
+FINE_GRAY: Final = "finegray"
+NEGATIVE_BINOMIAL: Final = "negbin"
 MAX_DESCRIBED: Final = 200
+MAX_TIMES: Final = 20
 
 _expand_once: Final = lru_cache(maxsize=4)(expand)
 """Every step of every round needs the terms of the same formula."""
@@ -55,6 +58,7 @@ _Expression: TypeAlias = Annotated[
     WithJsonSchema({"type": "string"}),
 ]
 _Name: TypeAlias = Annotated[Line, Field(min_length=1, max_length=253)]
+_Times: TypeAlias = Annotated[tuple[Annotated[Number, Field(gt=0, le=1e15)], ...], Field(max_length=MAX_TIMES)]
 
 
 class StudyParameters(Message):
@@ -63,7 +67,7 @@ class StudyParameters(Message):
     formula: Annotated[_Expression, AfterValidator(_checked_formula)] = Field(examples=["ill ~ age + .site"])
     """The model in R's notation, such as `outcome ~ arm * sex + log(crp) + .site` (Study)."""
     model: Identifier | None = None
-    """linear, logistic, poisson, ordinal or cox; by default the one that fits the outcome (Study)."""
+    """linear, logistic, poisson, negbin, ordinal, cox or finegray; by default the one that fits the outcome (Study)."""
     subset: Annotated[_Expression, AfterValidator(_checked_subset)] | None = None
     """The rows that are analysed, such as `age >= 18` (Study)."""
     by: _Name | None = None
@@ -78,16 +82,28 @@ class StudyParameters(Message):
     """Also estimate the effect of `by` at each site. Secure aggregation does not hide these estimates (Study)."""
     time_grid: Annotated[Number, Field(gt=0, le=1e15)] | None = None
     """Round survival times up to multiples of this, wherever sites add sums by time (Study)."""
+    effect: _Name | None = None
+    """The treatment for which to report standardised means or risks, and effects in subgroups (Study)."""
+    propensity: Annotated[_Expression, AfterValidator(_checked_formula)] | None = None
+    """Weight the rows by a logistic model of the treatment, such as `treat ~ age + sex` (Study)."""
+    estimand: Literal["ATE", "ATT", "ATO"] = "ATE"
+    """The patients whom propensity weights represent: all, the treated, or those who could get either arm (Study)."""
+    competing: Annotated[tuple[bool | int | float | _Name, ...], Field(max_length=20)] = ()
+    """The values of the outcome that rule out the event, such as death before a relapse (Study)."""
+    times: _Times = ()
+    """The times at which to state survival and risks (Study)."""
+    periods: _Times = ()
+    """The times that divide the follow-up into periods, each with its own hazard ratio for `effect` (Study)."""
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
         formula = expand(self.formula)
-        models = sorted({*REGRESSION_NAMES, ORDINAL})
+        models = sorted({*REGRESSION_NAMES, ORDINAL, FINE_GRAY, NEGATIVE_BINOMIAL})
         is_survival = formula.time is not None
         if self.model is not None:
             if self.model not in models:
                 raise ValueError(f"model is {self.model}; use one of {', '.join(models)}")
-            is_cox = self.model == COX
+            is_cox = self.model in (COX, FINE_GRAY)
             if is_cox != is_survival:
                 raise ValueError(
                     "the model cox, and only that, needs Surv(time, event) before the ~; change one of them"
