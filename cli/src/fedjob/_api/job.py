@@ -51,6 +51,7 @@ from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
 
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
@@ -84,7 +85,7 @@ def _table_parameters(parameters: Mapping[str, Any]) -> dict[str, Any]:
 def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the parameters of the tables, and those of the study."""
     _refuse_fields(parameters, "tables")
-    data = _table_parameters(parameters)
+    data = _table_parameters(as_in_manifest(parameters))
     of_study = {*field_names(StudyParameters)} - {"positive"}  # tables have a parameter of that name too
     study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
     return data, study

@@ -4,20 +4,41 @@ The operator validates a manifest with `StudyParameters`, and the sites receive 
 columns to read, and which *variables* to compute. For ``ill ~ log(crp)`` with the subset ``age >= 18``, it reads
 ``ill``, ``crp`` and ``age``, and a row is left out if ``ill`` or ``log(crp)`` is missing. Columns are named by their
 *keys*, which are normalised spellings.
+
+A study with ``models`` is a *plan*. Each of its models *resolves* to the parameters of a study with one model.
 """
 
-from collections.abc import Iterable
+import json
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
-from typing import Annotated, Any, Final, Literal, Self, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Literal, Self, TypeAlias
 
-from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, WithJsonSchema, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    StrictBool,
+    ValidationError,
+    WithJsonSchema,
+    model_validator,
+)
+from pydantic.alias_generators import to_camel
+from typing_extensions import override
 
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.parser import parse, verified
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
+from fedjob_protocol._schemas.study_plan import (
+    MAIN,
+    MAX_MODELS,
+    OF_WHOLE_PLAN,
+    PlanEntry,
+    as_in_manifest,
+    resolved_settings,
+)
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Identifier, Line, Message, Number
@@ -29,8 +50,10 @@ FINE_GRAY: Final = "finegray"
 NEGATIVE_BINOMIAL: Final = "negbin"
 MAX_DESCRIBED: Final = 200
 MAX_TIMES: Final = 20
+MAX_DERIVED: Final = 100
+MAX_LABELS: Final = 1000
 
-_expand_once: Final = lru_cache(maxsize=4)(expand)
+_expand_once: Final = lru_cache(maxsize=4 * MAX_MODELS)(expand)
 """Every step of every round needs the terms of the same formula."""
 
 
@@ -59,10 +82,20 @@ _Expression: TypeAlias = Annotated[
 ]
 _Name: TypeAlias = Annotated[Line, Field(min_length=1, max_length=253)]
 _Times: TypeAlias = Annotated[tuple[Annotated[Number, Field(gt=0, le=1e15)], ...], Field(max_length=MAX_TIMES)]
+_Labels: TypeAlias = Annotated[dict[_Name, _Name], Field(max_length=MAX_LABELS)]
+
+
+class DerivedColumn(Message):
+    """A name for an expression."""
+
+    name: _Name
+    expression: _Expression
 
 
 class StudyParameters(Message):
     """``strategy.parameters`` of Study."""
+
+    has_table_one: ClassVar[bool] = True
 
     formula: Annotated[_Expression, AfterValidator(_checked_formula)] = Field(examples=["ill ~ age + .site"])
     """The model in R's notation, such as `outcome ~ arm * sex + log(crp) + .site` (Study)."""
@@ -94,9 +127,28 @@ class StudyParameters(Message):
     """The times at which to state survival and risks (Study)."""
     periods: _Times = ()
     """The times that divide the follow-up into periods, each with its own hazard ratio for `effect` (Study)."""
+    derived: Annotated[tuple[DerivedColumn, ...], Field(max_length=MAX_DERIVED)] = ()
+    """Computed columns, each with a `name` and an `expression` that may use the earlier ones (Study)."""
+    labels: _Labels = Field(default={})
+    """The report's words for columns, such as `sex`, and for their values, such as `sex=1` (Study)."""
+    units: _Labels = Field(default={})
+    """The unit of each column in the report (Study)."""
+    models: Annotated[tuple[PlanEntry, ...], Field(max_length=MAX_MODELS)] = ()
+    """Further models, each with a `name`, the settings in which it differs, and those it does `without` (Study)."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_lists(cls, settings: object) -> object:
+        return as_in_manifest(settings) if isinstance(settings, Mapping) else settings
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
+        self.main.check_settings()
+        _ = self.plan  # resolves and checks the further models
+        return self
+
+    def check_settings(self) -> None:
+        """Raise `ValueError` if the settings of a resolved model contradict each other."""
         formula = expand(self.formula)
         models = sorted({*REGRESSION_NAMES, ORDINAL, FINE_GRAY, NEGATIVE_BINOMIAL})
         is_survival = formula.time is not None
@@ -125,7 +177,48 @@ class StudyParameters(Message):
             raise ValueError("timeGrid needs Surv(time, event) before the ~; remove it")
         if self.site_estimates and self.by is None:
             raise ValueError("siteEstimates needs by; name the column of the treatment")
-        return self
+
+    @cached_property
+    def main(self) -> "StudyParameters":
+        """The main model alone, with the defaults that follow from its other settings."""
+        changes: dict[str, Any] = {"models": ()}
+        if self.propensity and (treatment := self.propensity.arguments[0]).kind == "Column":
+            changes["by"] = self.by or treatment.name
+            changes["effect"] = self.effect or treatment.name
+        return self.model_copy(update=changes)
+
+    @cached_property
+    def plan(self) -> Mapping[str, "StudyParameters"]:
+        """Each resolved model by its name. The first is `MAIN`."""
+        plan = {MAIN: self.main}
+        for entry in self.models:
+            if entry.name in plan:
+                raise ValueError(f"two models have the name {entry.name!r}; rename one")
+            try:
+                plan[entry.name] = self._further(entry).main
+            except ValueError as error:
+                raise ValueError(f"model {entry.name!r}: {_first_problem(error)}") from None
+        return plan
+
+    def _further(self, entry: PlanEntry) -> "FurtherModel":
+        main = {to_camel(name): getattr(self, name) for name in self.model_fields_set}
+        main = {name: value for name, value in main.items() if value is not None}
+        settings = resolved_settings(main, _own_settings(entry), entry.without)
+        if settings["formula"].arguments[0].is_call("ordered"):
+            settings.setdefault("model", ORDINAL)
+        return FurtherModel.model_validate(settings)
+
+    @override
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """Return an unchecked copy, without the cached models that pydantic would keep."""
+        copied = super().model_copy(update=update, deep=deep)
+        for name in ("main", "plan"):
+            vars(copied).pop(name, None)
+        return copied
+
+    @override
+    def __hash__(self) -> int:
+        return hash(self.formula.key)  # pydantic's would fail on the labels
 
     @property
     def has_dot(self) -> bool:
@@ -133,12 +226,56 @@ class StudyParameters(Message):
         return any(node.is_constant(DOT) for node in self.formula.walk())
 
     def selection(self, columns: Iterable[str] = ()) -> "Selection":
-        """Return what the study reads, given the keys of a table's columns with numbers or categories."""
-        return Selection(self, _expand_once(self.formula, tuple(in_order(columns))))
+        """Return what the main model reads, given the keys of a table's columns with numbers or categories."""
+        return Selection(self.main, _expand_once(self.main.formula, tuple(in_order(columns))))
+
+    def selections(self, columns: Iterable[str] = ()) -> dict[str, "Selection"]:
+        """Return the selection of each model of the plan, by its name."""
+        keys = tuple(columns)
+        return {name: model.selection(keys) for name, model in self.plan.items()}
 
     def for_sites(self) -> dict[str, Any]:
-        """Return the parameters as JSON, with trees in place of texts."""
-        return self.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+        """Return the parameters as JSON, with trees for the main model's texts. Only the report needs the labels."""
+        sent = self.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"labels", "units"})
+        if self.models:
+            sent["models"] = json.loads(json.dumps(sent["models"], sort_keys=True))  # as Kubernetes stores them
+        return sent
+
+
+class FurtherModel(StudyParameters):
+    """A resolved model of a plan, other than the main one."""
+
+    has_table_one: ClassVar[bool] = False
+
+
+def _own_settings(entry: PlanEntry) -> dict[str, Any]:
+    """Return the settings that a further model states, with its formula and subset parsed."""
+    settings = entry.settings
+    known = [name for name in map(to_camel, StudyParameters.model_fields) if name not in OF_WHOLE_PLAN]
+    for name in (*settings, *entry.without):
+        if name in OF_WHOLE_PLAN:
+            raise ValueError(f"{name} belongs to the whole plan; state it beside the main formula")
+        if name not in known:
+            raise ValueError(f"it has no setting {name!r}; use {', '.join(known)}")
+    if "formula" in entry.without:
+        raise ValueError("it needs a formula; state one, or take the main model's")
+    for name, checked in (("formula", _checked_formula), ("subset", _checked_subset)):
+        if name not in settings:
+            continue
+        if not isinstance(settings[name], str):
+            raise FormulaError(f"{name} is no text; write it in R's notation")
+        try:
+            settings[name] = checked(parse(settings[name]))
+        except FormulaError as error:
+            raise ValueError(f"{name}: {error}") from None
+    return settings
+
+
+def _first_problem(error: ValueError) -> str:
+    if not isinstance(error, ValidationError):
+        return str(error)
+    problem = error.errors()[0]
+    return ": ".join([*map(str, problem["loc"][:1]), problem["msg"].removeprefix("Value error, ")])
 
 
 @dataclass(frozen=True)
