@@ -22,6 +22,7 @@ from fedjob_operator._report.figures import figures
 from fedjob_operator._report.plain_text import as_plain_text
 from fedjob_operator._report.spreadsheet import as_csv
 from fedjob_operator._report.webpage import as_html
+from fedjob_operator._report.workload import author_of, workload_attributes
 from fedjob_protocol.algorithms import Curve, Result, Table, Text
 from fedjob_protocol.wire import Answer, printable
 
@@ -148,6 +149,23 @@ class Report:
         `details` is the `Table`, `Curve` or `Text` itself, with its `title`.
         """
         return [Records(_rows(result), details=result, notes=[result.title]) for result in self._content.results or ()]
+
+    @property
+    def models(self) -> dict[str, "Report"]:
+        """With a plan: the report of each further model by its name. One that failed has the reason in `warnings`."""
+        models = author_of(self._content).models(self._content)
+        return {name: Report(content) for name, content in models.items()}
+
+    def __getattr__(self, name: str) -> Records[None]:
+        """Return the records that a workload declares, such as `effects`."""
+        attribute = None if name.startswith("_") else workload_attributes().get(name)
+        if attribute is None:
+            raise AttributeError(f"'Report' object has no attribute {name!r}", name=name, obj=self)
+        return Records(attribute.read(self._content), details=None)
+
+    @override
+    def __dir__(self) -> list[str]:
+        return [*super().__dir__(), *workload_attributes()]
 
     def to_dict(self) -> dict[str, Any]:
         """Return the whole report as a dictionary, as `fedjob report -o json` does."""

@@ -46,13 +46,13 @@ def indented(lines: Sequence[str]) -> Iterator[str]:
         yield f"  and {len(lines) - MAX_PRINTED_ROWS} more lines in the report"
 
 
-def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Return a table as lines, with the first column aligned to the left and the others to the right."""
+def aligned(rows: Sequence[Sequence[str]], text_columns: int = 1) -> list[str]:
+    """Return a table as lines, with the first ``text_columns`` aligned to the left and the others to the right."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = []
     for row in rows:
         cells = [cell.rjust(width) for cell, width in zip(row, widths, strict=True)]
-        cells[0] = row[0].ljust(widths[0])
+        cells[:text_columns] = map(str.ljust, row[:text_columns], widths)
         lines.append("  ".join(cells).rstrip())
     return lines
 

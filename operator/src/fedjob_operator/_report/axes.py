@@ -55,8 +55,12 @@ class Axis:
 
 def scale_of(curve: Curve, coordinate: int) -> Scale:
     """Return a scale of about six steps that has all points; the ``coordinate`` is 0 for x, and 1 for y."""
-    points = [point for line in curve.lines.values() for point in line]
-    values = [_clamped(point[coordinate], -_LARGEST, _LARGEST) for point in points]
+    return scale_for([point[coordinate] for line in curve.lines.values() for point in line])
+
+
+def scale_for(numbers: Sequence[float]) -> Scale:
+    """Return a scale of about six steps that has all numbers."""
+    values = [_clamped(number, -_LARGEST, _LARGEST) for number in numbers]
     low = min(values, default=0.0)
     high = max(values, default=1.0)
     span = high - low

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from fedjob_operator._report.algorithm_results import aligned, indented, result_lines
 from fedjob_operator._report.document import CRUDE_LEGEND, GroupSurvival, Report
 from fedjob_operator._report.numerals import effect_text, p_text
+from fedjob_operator._report.workload import author_of
 from fedjob_protocol.wire import printable
 
 
@@ -28,7 +29,11 @@ def as_plain_text(report: Report, further_notes: Sequence[str] = ()) -> str:
 
 
 def estimate_lines(report: Report) -> list[str]:
-    """Return the table of a regression's estimates, with their confidence intervals."""
+    """Return the table of a regression's estimates, and the main results of the job's workload."""
+    return [*_coefficient_lines(report), *author_of(report).text_lines(report)]
+
+
+def _coefficient_lines(report: Report) -> list[str]:
     if not report.coefficients:
         return []
     if report.terms:  # the coefficients without the intercept

@@ -37,6 +37,7 @@ def unpacked(content: bytes) -> Report:
     document = from_json(content)
     try:
         layout = _Layout.model_validate(document["layout"])
+        del document["layout"]
         for (*steps, name), value in layout.values:
             part = document
             for step in steps:

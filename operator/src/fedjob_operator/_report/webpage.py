@@ -24,7 +24,7 @@ def as_html(report: Report) -> str:
     workload = author_of(report)
     page = workload.page(report)
     return page.template.render(
-        report=report,
+        {"report": report, **page.values},
         policy=POLICY,
         next_table=count(1).__next__,  # each call gives the number of the next caption
         next_figure=count(1).__next__,
@@ -34,7 +34,6 @@ def as_html(report: Report) -> str:
         figures=figures(report),
         metric_titles=METRIC_TITLES,
         metrics=_metric_columns(report.metrics),
-        **page.values,
     )
 
 

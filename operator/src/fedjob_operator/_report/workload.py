@@ -5,7 +5,7 @@ adds its content to the document, with small counts already hidden. When a docum
 template, figures and CSV lines of that content. Both the operator and the command line load it.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -18,6 +18,7 @@ from fedjob_operator._report.methods.paragraph import methods_paragraph
 from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
+from fedjob_protocol.wire import Answer
 
 if TYPE_CHECKING:
     from jinja2 import Template
@@ -33,6 +34,16 @@ class Page(NamedTuple):
 
     template: "Template"
     values: Mapping[str, Any]
+
+
+class RecordsAttribute(NamedTuple):
+    """An attribute of `fedjob.Report` that is a list of records."""
+
+    description: str
+    record: type[Answer] | None
+    """The class whose fields are the keys of a record, if these are fixed."""
+    read: Callable[[Report], Iterable[dict[str, Any]]]
+    """Return the records. The report of another workload has none."""
 
 
 class WorkloadReport:
@@ -82,6 +93,18 @@ class WorkloadReport:
         """Return further lines for the spreadsheet, by the common section that they follow."""
         return {}
 
+    def text_lines(self, report: Report) -> Iterable[str]:  # noqa: ARG002
+        """Return the lines that a terminal shows after the table of coefficients."""
+        return ()
+
+    def attributes(self) -> Mapping[str, RecordsAttribute]:
+        """Return further attributes of `fedjob.Report` by name."""
+        return {}
+
+    def models(self, report: Report) -> Mapping[str, Report]:  # noqa: ARG002
+        """Return the report of each further model by its name, if the job has fitted several."""
+        return {}
+
 
 def report_part_of(job: FederatedJob) -> WorkloadReport:
     """Return the ``REPORT`` of a job's workload, or the defaults if it has none."""
@@ -94,3 +117,9 @@ def author_of(report: Report) -> WorkloadReport:
         if part.has_completed(report):
             return part
     return WorkloadReport()
+
+
+def workload_attributes() -> dict[str, RecordsAttribute]:
+    """Return the attributes that all workloads add to `fedjob.Report`."""
+    parts = all_parts("report", WorkloadReport)
+    return {name: attribute for part in parts for name, attribute in part.attributes().items()}

@@ -84,7 +84,7 @@ class HypothesisTest(Answer):
     """A test of a term, of the curves, or of the sites."""
 
     name: Line
-    method: Literal["F", "LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ"]
+    method: Literal["F", "LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ", "Gray"]
     statistic: float
     """F, or else chi-squared."""
     degrees_of_freedom: int
@@ -98,7 +98,7 @@ class Regression(Answer):
     coefficients: tuple[Coefficient, ...]
     errors: Literal["Model", "Robust", "Clustered"]
     clusters: int | None = None
-    deviance: float
+    deviance: float | None = None
     """As R gives it: for cox, ordinal and mixed models, -2 times the (restricted) log-likelihood."""
     null_deviance: float | None = None
     parameters: int
@@ -231,6 +231,14 @@ class Heterogeneity(Answer):
     tau_squared: float | None = None
 
 
+class PlannedModel(Answer):
+    """A further model of a plan, with its results or the reason why it has none."""
+
+    name: Line
+    result: "StudyResult | None" = None
+    reason: Line | None = None
+
+
 class StudyResult(Answer):
     """All results of a study."""
 
@@ -252,3 +260,7 @@ class StudyResult(Answer):
     warnings: tuple[Line, ...] = ()
     notes: tuple[Line, ...] = ()
     """Limits of the results, such as the parts that a site's policy rules out."""
+    models: tuple[PlannedModel, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The further models of a plan, in its order. The other fields describe the main model."""
+    failure: Line | None = Field(default=None, exclude_if=is_absent)
+    """The reason why the main model of a plan failed. It keeps its flow, and the sections that were finished."""

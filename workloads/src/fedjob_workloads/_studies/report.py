@@ -12,12 +12,16 @@ from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
+from fedjob_operator._report.workload import CsvSection, Page, RecordsAttribute, WorkloadReport
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_workloads._studies.paper.assembly import with_result
+from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.figures import study_figures
+from fedjob_workloads._studies.paper.passages import python_records, record_lists
+from fedjob_workloads._studies.paper.printing import printed_lines
 from fedjob_workloads._studies.paper.spreadsheet import study_lines
+from fedjob_workloads._studies.paper.topic import RecordList
 from fedjob_workloads._studies.paper.webpage import study_page
 
 
@@ -40,15 +44,27 @@ class StudyReport(WorkloadReport):
 
     @override
     def page(self, report: Report) -> Page:
-        return study_page(report)
+        return study_page(Paper.of(report))
 
     @override
     def figures(self, report: Report) -> Iterator[Figure]:
-        return study_figures(report)
+        return study_figures(Paper.of(report))
 
     @override
     def csv_lines(self, report: Report) -> Mapping[CsvSection, Iterable[Line]]:
-        return study_lines(report)
+        return study_lines(Paper.of(report))
+
+    @override
+    def text_lines(self, report: Report) -> Iterable[str]:
+        return printed_lines(Paper.of(report))
+
+    @override
+    def attributes(self) -> Mapping[str, RecordsAttribute]:
+        return {name: _attribute(listed) for name, listed in record_lists().items()}
+
+
+def _attribute(listed: RecordList) -> RecordsAttribute:
+    return RecordsAttribute(listed.description, listed.record, lambda report: python_records(Paper.of(report), listed))
 
 
 REPORT: Final = StudyReport()

@@ -23,10 +23,12 @@ from fedjob_workloads._studies.paper.by_arm import arm_table, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
 from fedjob_workloads._studies.paper.caveats import caveats
 from fedjob_workloads._studies.paper.curves import group_curves
+from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient, crude_estimates, site_effects, threshold
 from fedjob_workloads._studies.paper.flow import row_flow
 from fedjob_workloads._studies.paper.methods import methods, omissions
 from fedjob_workloads._studies.paper.names import Names
+from fedjob_workloads._studies.paper.passages import with_passages
 from fedjob_workloads._studies.paper.wording import Wording
 
 
@@ -72,8 +74,10 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
         **_survival_fields(result, arms, names, min_count),
         **_estimate_fields(words, arms, by_site, min_count),
     }
-    paper = report.model_copy(update=fields)
-    return paper.model_copy(update={"caveats": tuple(caveats(words, paper)), "methods": methods(words, paper)})
+    paper = Paper.of(report).model_copy(update=fields)
+    paper = paper.model_copy(update={"caveats": tuple(caveats(words, paper))})
+    paper, passages = with_passages(words, paper)
+    return paper.model_copy(update={"methods": methods(words, paper, passages)})
 
 
 def _client_sizes(job_results: JobResults) -> dict[int, int]:

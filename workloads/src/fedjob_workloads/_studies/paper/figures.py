@@ -12,13 +12,15 @@ from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvi
 from fedjob_operator._report.drawing import Figure, forest_figures, forest_plot, macros
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._formula.tree import SITE
+from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.flowchart import flowchart
+from fedjob_workloads._studies.paper.plots import exhibit_figures
 
 _CURVE_WIDTH: Final = 500
 _CURVE_HEIGHT: Final = 260
 
 
-def study_figures(report: Report) -> Iterator[Figure]:
+def study_figures(report: Paper) -> Iterator[Figure]:
     """Yield each figure with its name."""
     draw = macros(report, templates(__package__).get_template("study.svg"))
     if report.flow:
@@ -29,6 +31,7 @@ def study_figures(report: Report) -> Iterator[Figure]:
     effects_of_interest = [term for term in report.terms if not _is_adjustment(term)]
     yield from forest_figures(report, effects_of_interest or report.terms)
     yield from _effects_by_site(report)
+    yield from exhibit_figures(report, report.exhibits_at(*Place))
 
 
 def _is_adjustment(term: Coefficient) -> bool:

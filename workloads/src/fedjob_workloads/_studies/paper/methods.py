@@ -7,7 +7,7 @@ its counts from there, so that it reveals none that the tables hide.
 hidden count, and ``min_cell`` is the smallest that is shown.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob_operator._report.document import Report
@@ -17,22 +17,30 @@ from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_workloads._studies.paper.recoding import recoding
+from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
 
 _TEST_NAMES: Final = {"F": "F tests", "LikelihoodRatio": "likelihood-ratio tests"}
 
 
-def methods(words: Wording, report: Report) -> str:
+def methods(words: Wording, report: Report, passages: Sequence[Passage]) -> str:
     """Return a line for each paragraph: the data, the analysis, and the computation."""
+    reworded = {subject: text for passage in passages for subject, text in passage.rewording.items()}
     data = [
         *project_methods(report.project, report.min_cell),
         *_rows(words, report),
-        _outcome(words, report),
+        reworded.get("outcome", _outcome(words, report)),
         *recoding(words.job_results.job),
     ]
-    analysis = [*_table_one(report), *_fit(words), *_standard_errors(words), *_further_analyses(words, report)]
+    analysis = [
+        *_table_one(report),
+        *_fit(words, reworded),
+        *_standard_errors(words, reworded),
+        *_further_analyses(words, report, reworded),
+        *(sentence for passage in passages for sentence in passage.methods),
+    ]
     computation = list(_software(words, report))
-    return "\n".join(" ".join(sentences) for sentences in (data, analysis, computation))
+    return "\n".join(" ".join(filter(None, sentences)) for sentences in (data, analysis, computation))
 
 
 def omissions(words: Wording) -> tuple[str, ...]:
@@ -98,13 +106,14 @@ def _table_one(report: Report) -> Iterator[str]:
         yield f"The groups of {table.by} were compared by standardised mean differences{pairs}."
 
 
-def _fit(words: Wording) -> Iterator[str]:
+def _fit(words: Wording, reworded: Mapping[Subject, str]) -> Iterator[str]:
     formula = words.formula
     settings = words.settings
     if words.is_survival and not formula.terms:
         yield f"The formula {settings.formula.text} has no covariates."
         return
-    yield f"{words.model} was fitted by {_estimator(words)}; in R's notation, the model was {settings.formula.text}."
+    yield reworded["fit"] if "fit" in reworded else f"{words.model} was fitted by {_estimator(words)}."
+    yield f"In R's notation, the model was {settings.formula.text}."
     if settings.has_dot:  # as in "ill ~ .", which does not name the terms
         terms = [":".join(map(words.name_of, term)) for term in formula.terms]
         yield f"Its terms were {', '.join(terms)}."
@@ -132,11 +141,13 @@ def _estimator(words: Wording) -> str:
     return f"{method}, with a random intercept for each site"
 
 
-def _standard_errors(words: Wording) -> Iterator[str]:
+def _standard_errors(words: Wording, reworded: Mapping[Subject, str]) -> Iterator[str]:
     fit = words.result.regression
     if fit is None or not fit.coefficients:
         return
-    if cluster := words.formula.cluster:
+    if "errors" in reworded:
+        yield reworded["errors"]
+    elif cluster := words.formula.cluster:
         yield f"Standard errors were robust to clustering by {words.name_of(cluster)} (sandwich estimator, HC0)."
     elif fit.errors == "Robust":
         yield "Standard errors were robust (sandwich estimator, HC0)."
@@ -150,11 +161,13 @@ def _standard_errors(words: Wording) -> Iterator[str]:
     )
 
 
-def _further_analyses(words: Wording, report: Report) -> Iterator[str]:
+def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject, str]) -> Iterator[str]:
     if report.tests:
         tests = _TEST_NAMES.get(report.tests[0].method, "Wald tests")
         yield f"Interactions and terms with several coefficients were tested jointly by {tests}."
-    if report.survival:
+    if "curves" in reworded:
+        yield reworded["curves"]
+    elif report.survival:
         comparison = ", and compared by the log-rank test" if report.log_rank else ""
         yield f"Survival was estimated by the Kaplan\N{EN DASH}Meier method with Greenwood's variance{comparison}."
     if report.proportional_hazards:

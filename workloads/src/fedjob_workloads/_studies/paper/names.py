@@ -71,6 +71,22 @@ class Names:
         """Return the name for readers, in which ``relevel(arm, "b")`` and ``factor(arm)`` are just the column."""
         return self._factors.get(label) or self.variable(label)
 
+    def title(self, label: str) -> str:
+        """Return a variable for a heading or an axis, with its unit."""
+        return self.shown(label)
+
+    def noun(self, label: str) -> str:
+        """Return a variable for a sentence, without its unit."""
+        return self.shown(label)
+
+    def unit(self, label: str) -> str:  # noqa: ARG002
+        """Return the unit of a variable; empty if it has none."""
+        return ""
+
+    def value(self, label: str, key: str) -> str:
+        """Return a value of a variable in words that stand alone, such as "Placebo" or "arm = 1"."""
+        return self.level(name_key(self.shown(label)), key)
+
     def test(self, test: HypothesisTest) -> HypothesisTest:
         """Return the test of a term, named ``arm:age`` in place of ``factor(arm):age``."""
         name = f":{test.name}:"  # so that each variable of an interaction stands between colons

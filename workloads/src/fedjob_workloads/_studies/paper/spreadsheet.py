@@ -12,11 +12,13 @@ from itertools import chain
 from fedjob_operator._report.csv_lines import Line, cell_lines, field_lines, measure_lines, text_line
 from fedjob_operator._report.document import ArmRow, Report
 from fedjob_operator._report.workload import CsvSection
+from fedjob_workloads._studies.paper.document import Paper
+from fedjob_workloads._studies.paper.passages import record_lines
 
 
-def study_lines(report: Report) -> dict[CsvSection, Iterable[Line]]:
+def study_lines(report: Paper) -> dict[CsvSection, Iterable[Line]]:
     """Return a study's lines. Each key names the section of every job's file after which they are inserted."""
-    analyses = (_model_and_flow, _table_by_arm, _tests, _site_effects, _survival)
+    analyses = (_model_and_flow, _table_by_arm, _tests, _site_effects, _survival, record_lines)
     return {
         "coefficients": _further_estimates(report),
         "curves": chain.from_iterable(lines_of(report) for lines_of in analyses),

@@ -4,16 +4,19 @@
 beside the one from the whole formula.
 """
 
-from fedjob_operator._report.document import Report
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import Page
 from fedjob_protocol._schemas.study_result import HypothesisTest
+from fedjob_workloads._studies.paper.document import Paper
 
 
-def study_page(report: Report) -> Page:
+def study_page(report: Paper) -> Page:
     """Return the template, with the crude estimates by term and the function that formats a test."""
     crude = {coefficient.term: coefficient for coefficient in report.crude or ()}
-    return Page(templates(__package__).get_template("study.html"), {"crude": crude, "statistic": _statistic_text})
+    return Page(
+        templates(__package__).get_template("study.html"),
+        {"report": report, "crude": crude, "statistic": _statistic_text},
+    )
 
 
 def _statistic_text(test: HypothesisTest) -> str:

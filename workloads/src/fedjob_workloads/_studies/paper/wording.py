@@ -7,14 +7,29 @@ columns and values as the sites' files do. A *key* is such a name in normalised 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Final, NamedTuple
 
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.terms import Formula, label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL, StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_workloads._studies.paper.names import Names
+
+
+class _ModelWords(NamedTuple):
+    title: str
+    ratio: str | None
+    predictor: str = ""
+
+
+_MODELS: Final = {
+    ORDINAL: _ModelWords("Proportional-odds regression", "common odds ratio"),
+    FINE_GRAY: _ModelWords("Fine\N{EN DASH}Gray regression", "subdistribution hazard ratio"),
+    NEGATIVE_BINOMIAL: _ModelWords("Negative binomial regression", "rate ratio", "log rate"),
+}
+"""The models that only studies have. The registry names the others."""
 
 
 @dataclass(frozen=True)
@@ -45,9 +60,12 @@ class Wording:
     @property
     def model(self) -> str:
         """The kind of regression."""
-        if self.result.model == ORDINAL:
-            return "Proportional-odds regression"
-        return model_traits(self.result.model).title
+        return self._model_words.title
+
+    @property
+    def _model_words(self) -> _ModelWords:
+        traits = model_traits(self.result.model)
+        return _MODELS.get(self.result.model) or _ModelWords(traits.title, traits.ratio, traits.predictor)
 
     @property
     def outcome(self) -> str:
@@ -74,18 +92,19 @@ class Wording:
         return self.name_of(self.formula.time) if self.formula.time else ""
 
     @property
+    def time_axis(self) -> str:
+        """The label of an axis of survival times."""
+        return f"Time: {self.time}"
+
+    @property
     def ratio(self) -> str | None:
         """The meaning of the exponential of a coefficient, such as "odds ratio", if it has one."""
-        if self.result.model == ORDINAL:
-            return "common odds ratio"
-        return "risk ratio" if self._estimates_risks else model_traits(self.result.model).ratio
+        return "risk ratio" if self._estimates_risks else self._model_words.ratio
 
     @property
     def predictor(self) -> str:
         """The scale of the intercept, such as "log odds"; empty if it is that of the outcome."""
-        if self.result.model == ORDINAL:
-            return ""
-        return "log risk" if self._estimates_risks else model_traits(self.result.model).predictor
+        return "log risk" if self._estimates_risks else self._model_words.predictor
 
     @property
     def _estimates_risks(self) -> bool:
