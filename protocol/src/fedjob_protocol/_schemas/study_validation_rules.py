@@ -1,0 +1,42 @@
+"""Refuse the settings of a study with which its ``validation`` would be wrong, before the job starts."""
+
+import math
+from collections.abc import Sequence
+
+from fedjob_protocol._formula.terms import Formula
+from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, Validation
+
+
+def check_validated_model(validation: Validation, formula: Formula, model: str | None, others: Sequence[str]) -> None:
+    """Raise `ValueError` unless the model gives each patient one prediction.
+
+    ``others`` names those of ``propensity``, ``competing`` and ``periods`` that the study has.
+    """
+    if model not in (None, "linear", "logistic", "poisson", "cox"):
+        raise ValueError(f"validation is for linear, logistic, poisson and cox models, not {model}; remove it")
+    if others:
+        raise ValueError(f"validation does not allow for {others[0]}; remove one of them")
+    if formula.cluster or formula.start:
+        raise ValueError("validation needs one row for each patient; remove it, or cluster() and the start in Surv()")
+    if formula.strata or formula.has_random_intercept:
+        raise ValueError("validation needs one baseline for all patients; remove it, or strata() and (1 | .site)")
+    if formula.has_site_term and validation.method != APPARENT:
+        raise ValueError("a model with .site cannot predict at another site; remove .site, or validation")
+    if validation.survival and formula.time is None:
+        raise ValueError("validation.survival needs Surv(time, event) before the ~; remove it")
+
+
+def check_validated_times(validation: Validation, times: Sequence[float], grid: float | None) -> None:
+    """Raise `ValueError` unless a Cox model has a risk at each of some times."""
+    if not times:
+        raise ValueError("a Cox model is validated by its risks at some time; state that in times")
+    if grid and not all(math.isclose(time / grid, round(time / grid)) for time in times):
+        raise ValueError(f"validation needs times that are multiples of timeGrid {grid:g}; change one of them")
+    if validation.method != EXTERNAL:
+        return
+    if len(validation.survival) != len(times):
+        counts = f"it has {len(validation.survival)} for {len(times)}"
+        raise ValueError(f"validation.survival needs the baseline survival at each of times, but {counts}; correct it")
+    by_time = [survival for _, survival in sorted(zip(times, validation.survival, strict=True))]
+    if by_time != sorted(by_time, reverse=True):
+        raise ValueError("validation.survival rises with time; give survivals, not risks, in the order of times")
