@@ -185,7 +185,7 @@ class NewtonFit(Estimator):
         interim = within(memory, "interim")
         if not has_converged(memory):
             return self.likelihood.contribute(parameters, interim, frame)
-        blocks = self.likelihood.scores(parameters, interim, frame)
+        blocks = self._scores(memory, frame)
         if frame.clusters is None:
             zero = np.zeros((len(parameters), len(parameters)))  # a stratum without events has no block
             return {"variance": sum((scores.T @ scores for _, scores in blocks), start=zero), "clusters": 0}
@@ -240,6 +240,10 @@ class NewtonFit(Estimator):
         if not is_least_squares:
             change = capped(change, parameters)
         return {"at": parameters + change, "accepted": parameters, "loss": loss, "gain": gain}
+
+    def _scores(self, memory: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        """Yield blocks of rows with the scores whose products enter the sandwich."""
+        return self.likelihood.scores(self._parameters(memory), within(memory, "interim"), frame)
 
     def _parameters(self, memory: Memory) -> Floats:
         return np.asarray(memory["at"]) if "at" in memory else self.likelihood.start()

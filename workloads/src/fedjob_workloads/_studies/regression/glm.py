@@ -25,6 +25,8 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
+from fedjob_workloads._studies.regression.weighted_fit import WeightedFit
+from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 START: Final = "start"
@@ -60,21 +62,30 @@ class GlmModel(Model):
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
         intercept = float(self.view.memory(START).get("intercept", 0))
-        return NewtonFit(GlmLikelihood(design, self.view.outcome, intercept), self.view.rows, is_robust)
+        likelihood = GlmLikelihood(design, self.view.outcome, intercept, self.weights)
+        return self._fit(likelihood, is_robust=is_robust)
 
     @override
-    def within_sites(self, design: Design) -> NewtonFit:
-        likelihood = _GlmWithinSites(design, self.view.outcome)
-        return NewtonFit(likelihood, self.view.rows, site_parameters=self.view.site_count)
+    def within_sites(self, design: Design, *, is_robust: bool = False) -> NewtonFit:
+        likelihood = _GlmWithinSites(design, self.view.outcome, row_weights=self.weights)
+        return self._fit(likelihood, is_robust=is_robust, site_parameters=self.view.site_count)
+
+    def _fit(self, likelihood: Likelihood, *, is_robust: bool, site_parameters: int = 0) -> NewtonFit:
+        if self.weights:
+            return WeightedFit(likelihood, self.view.rows, site_parameters=site_parameters, weights=self.weights)
+        return NewtonFit(likelihood, self.view.rows, is_robust, site_parameters)
 
 
 class GlmLikelihood(Likelihood):
     """The likelihood of independent rows."""
 
-    def __init__(self, design: Design, outcome: Outcome, intercept: float = 0.0) -> None:
+    def __init__(
+        self, design: Design, outcome: Outcome, intercept: float = 0.0, row_weights: RowWeights | None = None
+    ) -> None:
         self.design = design
         self.outcome = outcome
         self._intercept = intercept
+        self._row_weights = row_weights
         self.is_least_squares = model_traits(outcome.model).has_dispersion
 
     @override
@@ -99,11 +110,18 @@ class GlmLikelihood(Likelihood):
             yield block.rows, block.x * block.scores[:, None]
 
     def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[_Block]:
-        family = frame.family(self.outcome.model)
-        y = self.outcome.values(frame)
         offset = self.design.offset(frame)
         for rows, x in self.design.blocks(frame):
-            yield _Block(rows, x, *family.likelihood(x @ parameters + offset[rows], y[rows]))
+            yield _Block(rows, x, *self._figures(frame, rows, x @ parameters + offset[rows]))
+
+    def _figures(self, frame: Frame, rows: slice, predictors: Floats) -> tuple[Floats, Floats, Floats]:
+        """Return the family's three figures for some rows, times their weights if the study has any."""
+        y = self.outcome.values(frame)[rows]
+        losses, scores, weights = frame.family(self.outcome.model).likelihood(predictors, y)
+        if self._row_weights is None:
+            return losses, scores, weights
+        row_weights = self._row_weights.of(frame)[rows]
+        return losses * row_weights, scores * row_weights, weights * row_weights
 
 
 class _GlmWithinSites(GlmLikelihood):
@@ -112,11 +130,11 @@ class _GlmWithinSites(GlmLikelihood):
     @override
     def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[_Block]:
         predictors = self.design.predictors(frame, parameters)
-        intercept = site_intercept(frame, self.outcome, predictors)
+        row_weights = self._row_weights.of(frame) if self._row_weights else None
+        intercept = site_intercept(frame, self.outcome, predictors, row_weights)
         if intercept is None:  # an infinite intercept fits all rows, so they say nothing about the coefficients
             return
-        family = frame.family(self.outcome.model)
-        losses, scores, weights = family.likelihood(predictors + intercept, self.outcome.values(frame))
+        losses, scores, weights = self._figures(frame, slice(None), predictors + intercept)
         # Centring the columns removes the information that the site's intercept takes.
         weighted_sums = sum(weights[rows] @ x for rows, x in self.design.blocks(frame))
         means = weighted_sums / max(weights.sum(), 1e-300)
@@ -124,13 +142,15 @@ class _GlmWithinSites(GlmLikelihood):
             yield _Block(rows, x - means, losses[rows], scores[rows], weights[rows])
 
 
-def site_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float | None:
+def site_intercept(
+    frame: Frame, outcome: Outcome, predictors: Floats, row_weights: Floats | None = None
+) -> float | None:
     """Return the intercept that fits a site's rows best; ``None`` if it is infinite, as without events."""
     y = outcome.values(frame)
     traits = model_traits(outcome.model)
     family = frame.family(outcome.model)
     if traits.has_identity_link:
-        return float((y - predictors).mean())
+        return float(np.average(y - predictors, weights=row_weights))
     is_constant = y.min() == y.max()
     is_at_limit = traits.is_binary or y[0] in (traits.minimum, traits.maximum)  # such as a count of 0
     if is_constant and is_at_limit:
@@ -141,6 +161,9 @@ def site_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float 
         for begin in range(0, len(y), BLOCK_ROWS):  # a block fits the processor's cache
             rows = slice(begin, begin + BLOCK_ROWS)
             _, scores, weights = family.likelihood(predictors[rows] + intercept, y[rows])
+            if row_weights is not None:
+                scores = scores * row_weights[rows]
+                weights = weights * row_weights[rows]
             by_block.append([scores.sum(), weights.sum()])
         score, information = np.sum(by_block, axis=0)
         return score, information

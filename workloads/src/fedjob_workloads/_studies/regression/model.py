@@ -12,6 +12,7 @@ from typing import ClassVar
 
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
+from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, View
 
@@ -21,6 +22,8 @@ class Model(ABC):
     """Fits the study's outcome to any of its columns."""
 
     view: View
+    weights: RowWeights | None = None
+    """The weights of the rows in every fit, for the kinds of regression that support them."""
     has_comparable_deviances: ClassVar[bool] = True
     """True if a term can be tested by the deviances of the fits with and without it. Otherwise Wald's test is used."""
 
@@ -31,6 +34,8 @@ class Model(ABC):
     @property
     def is_ready(self) -> bool:
         """True once fits can begin: the task `DESIGN` has standardised the columns, and the preparations are done."""
+        if self.weights and not self.weights.is_ready:
+            return False
         return all(map(self.view.is_done, (DESIGN, *self.preparations())))
 
     @abstractmethod

@@ -51,7 +51,7 @@ class StratifiedModel(GlmModel):
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        fit = replace(self.within_sites(design), is_robust=is_robust)
+        fit = self.within_sites(design, is_robust=is_robust)
         if not self._starts_unstratified or not design.columns:
             return fit
         with_intercept = replace(design, columns=(Column(), *design.columns))

@@ -29,7 +29,8 @@ def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
     """Yield the warnings about missing estimates, confounding by site, and intervals that do not hold."""
     yield from _missing_estimates(regression)
     yield from _separation(view, regression)
-    is_perfect = 0 <= regression.deviance < PERFECT * (regression.null_deviance or 0)
+    deviance = regression.deviance
+    is_perfect = deviance is not None and 0 <= deviance < PERFECT * (regression.null_deviance or 0)
     if is_perfect and view.outcome.model == "linear":
         yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
     else:
@@ -56,7 +57,7 @@ def _dispersion(view: View, regression: Regression) -> Iterator[str]:
     residual_degrees = view.rows - regression.parameters
     is_binary = bool(view.outcome.events)
     # The deviance of Poisson counts is about their degrees of freedom. Adding 10 allows for chance in small studies.
-    is_overdispersed = regression.deviance > OVERDISPERSED * (residual_degrees + 10)
+    is_overdispersed = (regression.deviance or 0) > OVERDISPERSED * (residual_degrees + 10)
     if is_binary and not view.formula.offsets:
         yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
     elif "fraction" in view.codes:
@@ -92,6 +93,8 @@ def _separation(view: View, regression: Regression) -> Iterator[str]:
 
 def _confounding(view: View, regression: Regression) -> Iterator[str]:
     remedy = f"add {'strata(.site)' if view.outcome.model == COX else '.site'} to the formula"
+    if view.parameters.propensity:
+        remedy += ", or .site to propensity"
     if changes := [*filter(None, map(_change_within_sites, regression.coefficients))]:
         yield f"the site confounds the model: within sites, the coefficient of {shortened(changes, 4)}; {remedy}"
     treatment_columns = view.selection.by.columns if view.selection.by else frozenset()

@@ -8,6 +8,8 @@ One formula takes several fits, which run side by side as tasks. For ``ill ~ age
     without-2           all but stage, whose several columns are tested together
     within-sites        all terms and a baseline for each site, which shows confounding by site
 
+With weights, the crude fits stay unweighted, all others are weighted, and no deviance is reported.
+
 The *view* has the formula, its columns (the *design*), and the memory of each task.
 
 A *term* is a tuple of variables: one for a main effect, several for an interaction, and none for the intercept. A
@@ -15,6 +17,7 @@ column is *aliased* if it follows from others, and so has no estimate.
 """
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final, Literal, NamedTuple
 
@@ -57,7 +60,21 @@ class RegressionSection(Section):
     @property
     def is_robust(self) -> bool:
         """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
-        return self.view.parameters.robust or self.view.formula.cluster is not None
+        return self.view.parameters.robust or self.view.formula.cluster is not None or self._is_weighted
+
+    @property
+    def fit(self) -> Estimator:
+        """The task `MAIN`, once the model is ready."""
+        return self.model.estimator(self.view.design, is_robust=self.is_robust)
+
+    @cached_property
+    def estimates(self) -> Estimates:
+        """The model with all terms, once `MAIN` is done."""
+        return self.fit.estimates(self.view.memory(MAIN))
+
+    @property
+    def _is_weighted(self) -> bool:
+        return self.model.weights is not None
 
     @override
     def tasks(self) -> Mapping[str, Task]:
@@ -146,13 +163,19 @@ class RegressionSection(Section):
         omitted = next(position for position, term in enumerate(all_terms) if term not in terms)
         return f"without-{omitted}"
 
+    def _crude_name(self, term: Term) -> str:
+        if self._is_weighted:  # it differs from the main fit, even if that has no other term
+            return f"unweighted-{self.view.formula.terms.index(term)}"
+        return self._fit_name([term])
+
     @cached_property
     def _fits(self) -> dict[str, _Fit]:
         """All fits, by the names of their tasks."""
         all_terms = self.view.formula.terms
         term_lists = [list(all_terms)]
-        term_lists += [[term] for term in self._crude_terms]
-        if self.model.has_comparable_deviances:
+        if not self._is_weighted:
+            term_lists += [[term] for term in self._crude_terms]
+        if self.model.has_comparable_deviances and not self._is_weighted:
             term_lists.append([])
         if self._compares_deviances:
             term_lists += [self._all_but(term) for term in self._tested_terms]
@@ -162,12 +185,20 @@ class RegressionSection(Section):
             name = self._fit_name(terms)
             design = self.view.design.only({(), *terms})  # the empty term is the intercept
             fits[name] = _Fit(design, self.model.estimator(design, is_robust=self.is_robust and name != NULL))
+        if self._is_weighted:
+            fits.update(self._unweighted_fits())
         # In a project, the difference between this fit and the main one could show the sums of a small site.
         if self._site_may_confound and not self.view.clearance:
             design = self.view.design.only(set(all_terms))
             if estimator := self.model.within_sites(design):
                 fits[WITHIN_SITES] = _Fit(design, estimator)
         return fits
+
+    def _unweighted_fits(self) -> Iterator[tuple[str, _Fit]]:
+        model = replace(self.model, weights=None)
+        for term in self._crude_terms:
+            design = self.view.design.only({(), term})
+            yield self._crude_name(term), _Fit(design, model.estimator(design, is_robust=True))
 
     @property
     def _site_may_confound(self) -> bool:
@@ -183,7 +214,7 @@ class RegressionSection(Section):
     def _crude_effect(self, column: Column) -> Effect | None:
         if column.term not in self._crude_terms:
             return None
-        name = self._fit_name([column.term])
+        name = self._crude_name(column.term)
         return self._estimates[name].effect(self._fits[name].design.columns.index(column))
 
     def _effect_within_sites(self, main_position: int, column: Column) -> Effect | None:
@@ -237,10 +268,10 @@ class RegressionSection(Section):
             coefficients=coefficients,
             errors=self._kind_of_errors,
             clusters=main.clusters,
-            deviance=main.deviance,
+            deviance=None if self._is_weighted else main.deviance,
             null_deviance=self._null_deviance,
             parameters=main.rank,
-            residual_deviation=main.residual_deviation,
+            residual_deviation=None if self._is_weighted else main.residual_deviation,
             site_deviation=main.site_deviation,
             thresholds={main.names[position]: main.effect(position) for position in threshold_positions},
             tests=tuple(test for test in tests if test),

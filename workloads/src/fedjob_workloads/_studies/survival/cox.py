@@ -55,11 +55,12 @@ class CoxModel(Model):
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        is_robust = is_robust or self.weights is not None
         return _CoxFit(self.likelihood(design, is_robust=is_robust), self.view.rows, is_robust)
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return _CoxFit(self._within_sites(design), self.view.rows)
+        return _CoxFit(self._within_sites(design), self.view.rows, is_robust=self.weights is not None)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:
@@ -71,22 +72,31 @@ class CoxModel(Model):
         """Return the partial likelihood of some columns; raise `AlgorithmError` if a round cannot hold its sums."""
         if is_stratified_by_site(self.view.formula):
             return self._within_sites(design)
+        if self.weights and self.weights.obstacle_to_times:
+            raise AlgorithmError(f"{self.weights.obstacle_to_times}, or {STRATIFY}")
         timeline = self.event_times.timeline
         sums_per_cell = len(design) + 1  # of the risks, and of their product with each column
+        if self.weights:
+            sums_per_cell += 1  # of the events' weights
         if timeline is None or len(timeline.cells) * sums_per_cell >= MAX_EXACT:
             problem = "the events have too many different times to add up each column of the model at each of them"
             remedy = "use a wider timeGrid" if self.view.parameters.time_grid else USE_GRID
             raise AlgorithmError(f"{problem}; {remedy}, or {STRATIFY}")
         offset = float(self.view.memory(FOLLOW_UP)["offset"])
         return AcrossSites(
-            design=design, event_times=self.event_times, timeline=timeline, mean_offset=offset, is_robust=is_robust
+            design=design,
+            weights=self.weights,
+            event_times=self.event_times,
+            timeline=timeline,
+            mean_offset=offset,
+            is_robust=is_robust,
         )
 
     def _within_sites(self, design: Design) -> CoxLikelihood:
         # This fit is compared with the main one to find confounding by site. If that uses the grid, this one must
         # too, or the effect of the rounding would look like confounding.
         grid = None if is_stratified_by_site(self.view.formula) else self.view.parameters.time_grid
-        return WithinSites(design=design, outcome=self.view.outcome, grid=grid)
+        return WithinSites(design=design, weights=self.weights, outcome=self.view.outcome, grid=grid)
 
 
 class _CoxFit(NewtonFit):

@@ -12,6 +12,9 @@ expects there: 1/8 + 1/5.5 for the rest, and 1/8 + 0.5/5.5 for the tied.
 `RowTerms` runs at a site, and gives the sums of the cells. From their totals, `EventTerms` gives the hazards, with
 which the rows compute their derivatives. For p columns, the score is ``(weightings, p)`` and the information
 ``(weightings, p, p)``. A fit has one *weighting* of the slots, all ones; the test of proportional hazards has three.
+
+Rows may have *weights*, which multiply their risks and their events. As in R, each of some tied events then counts with
+their mean weight.
 """
 
 from typing import Any, Final
@@ -34,12 +37,16 @@ DERIVATIVES: Final = ("loss", "score", "information")
 class RowTerms:
     """A site's rows at some centred linear predictors. ``sets`` tells which rows are at risk in which cell."""
 
-    def __init__(self, frame: Frame, design: Design, sets: RiskSets, predictors: Floats) -> None:
+    def __init__(
+        self, frame: Frame, design: Design, sets: RiskSets, predictors: Floats, weights: Floats | None = None
+    ) -> None:
         self._frame = frame
         self._design = design
         self._sets = sets
         self._predictors = np.clip(predictors, _LOWEST_PREDICTOR, LARGEST_PREDICTOR)
-        self._risks = np.exp(self._predictors)
+        self._weights = np.ones(len(predictors)) if weights is None else weights
+        self._event_weights = self._weights[sets.has_event]
+        self._risks = self._weights * np.exp(self._predictors)
         # An event overflows in either direction, but a censored row only upwards: clipping it below changes no sum.
         sizes = np.where(sets.has_event, np.abs(predictors), predictors)
         self.overflows = bool((sizes[sets.is_compared] > LARGEST_PREDICTOR).any())
@@ -51,6 +58,11 @@ class RowTerms:
         column_sums = [self._sets.by_cell(self._risks * x) for x in columns]
         return np.stack([risk_sums, *column_sums])
 
+    def event_weights(self) -> Floats:
+        """Return ``(slots,)``: the sums of the weights of the events."""
+        slots = len(self._sets.timeline.times)
+        return np.asarray(np.bincount(self._sets.event_slots, self._event_weights, minlength=slots), dtype=float)
+
     def derivatives(self, hazards: Floats, weightings: Floats) -> dict[str, Any]:
         """Return the rows' part of loss, score and information, given ``(cells,)`` and ``(weightings, slots)``."""
         sets = self._sets
@@ -59,32 +71,34 @@ class RowTerms:
         expected_events = [self._risks * sets.by_row(hazards * weights) for weights in cell_weightings]
         # The score is each column's sum over the observed events, less that over the expected ones.
         residuals = -np.stack(expected_events)
-        residuals[:, sets.has_event] += weightings[:, sets.event_slots]
+        residuals[:, sets.has_event] += weightings[:, sets.event_slots] * self._event_weights
         score = np.zeros((len(weightings), size))
         information = np.zeros((len(weightings), size, size))
         for rows, x in self._design.blocks(self._frame):
             score += residuals[:, rows] @ x
             information += np.stack([(x.T * events[rows]) @ x for events in expected_events])
-        return {"loss": -self._predictors[sets.has_event].sum(), "score": score, "information": information}
+        loss = -(self._event_weights * self._predictors[sets.has_event]).sum()
+        return {"loss": loss, "score": score, "information": information}
 
     def score_residuals(self, hazards: Floats, centres: Memory) -> Floats:
         """Return each row's share of the score as ``(rows, p)``, for robust errors (Lin and Wei, JASA 84, 1989)."""
         sets = self._sets
         # That is (x - mean at risk) at the row's own event, less risk · hazard · (x - mean at risk) in all its cells.
         residuals = self._design.matrix(self._frame)
-        residuals *= (sets.has_event - self._risks * sets.by_row(hazards))[:, None]
+        residuals *= (self._weights * sets.has_event - self._risks * sets.by_row(hazards))[:, None]
         for column, means, weighted in zip(residuals.T, centres["means"], centres["weighted-means"], strict=True):
             column[:] += self._risks * sets.by_row(weighted)
-            column[sets.has_event] -= means[sets.event_slots]
+            column[sets.has_event] -= self._event_weights * means[sets.event_slots]
         return residuals
 
 
 class EventTerms:
     """The denominators of all events, given `RowTerms.cell_sums` of all rows that are compared."""
 
-    def __init__(self, timeline: Timeline, sums: Floats) -> None:
+    def __init__(self, timeline: Timeline, sums: Floats, event_weights: Floats | None = None) -> None:
         slots = len(timeline.events)
         self._events = timeline.events
+        self._event_weights = timeline.events if event_weights is None else event_weights
         self._tied_slots = timeline.cells[slots:]
 
         # Both are (1 + p, slots), with the risks in row 0. They are divided by each slot's whole risk, so that their
@@ -105,12 +119,14 @@ class EventTerms:
         remaining_events = np.cumsum(self._events)[event_slots] - np.arange(len(event_slots))
         shares = remaining_events / self._events[event_slots]
         denominators = rest_risks[event_slots] + shares * tied_risks[event_slots]
-        self._loss = np.log(denominators).sum() + self._events @ np.log(self._totals)
+        mean_weights = (self._event_weights / self._events)[event_slots]
+        self._loss = (mean_weights * np.log(denominators)).sum() + self._event_weights @ np.log(self._totals)
 
         # All derivatives follow from these sums by slot, so no array needs a column for each event.
-        self._inverses = [np.bincount(event_slots, shares**power / denominators) for power in range(2)]
+        numerators = [mean_weights * shares**power for power in range(3)]
+        self._inverses = [np.bincount(event_slots, numerator / denominators) for numerator in numerators[:2]]
         """By slot, the sums of 1 / d and share / d over its events' denominators d: for the rest, and for the tied."""
-        self._inverse_squares = [np.bincount(event_slots, shares**power / denominators**2) for power in range(3)]
+        self._inverse_squares = [np.bincount(event_slots, numerator / denominators**2) for numerator in numerators]
         """Likewise the sums of 1 / d², share / d² and share² / d²."""
 
     @property
@@ -133,7 +149,7 @@ class EventTerms:
     def centres(self) -> dict[str, Floats]:
         """Return the columns' means among the rows at risk, ``(p, slots)``, and times the hazards, ``(p, cells)``."""
         return {
-            "means": self._blend(*self._inverses) / self._events,
+            "means": self._blend(*self._inverses) / self._event_weights,
             "weighted-means": self._by_cell(*self._weighted_means()),
         }
 

@@ -28,6 +28,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Derivatives, Likelihood
+from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.efron import DERIVATIVES, LARGEST_PREDICTOR, EventTerms, RowTerms
 from fedjob_workloads._studies.survival.event_times import EventTimes
@@ -36,6 +37,7 @@ from fedjob_workloads._studies.survival.times import exact_times, local_strata, 
 
 OVERFLOWS: Final = "overflows"
 _OVERFLOW_FLAG: Final = {OVERFLOWS: Sum(about="whether a hazard is too large or small to compute")}
+_EVENT_WEIGHTS: Final = "event-weights"
 _PRECISE: Final = (2.0**-70, 2.0**90)
 """The sums of risks that a `Sum` carries with all their digits, also when they are multiplied by a column."""
 _RESCALING: Final = 150
@@ -47,6 +49,7 @@ class CoxLikelihood(Likelihood):
     """The partial likelihood. If a site reports `OVERFLOWS`, the loss is infinite, so that the step is halved."""
 
     design: Design
+    weights: RowWeights | None = None
     typical_time: float | None = None
     """Set only for the test of proportional hazards. The derivatives then also cover each column's product with the
     relative time, ``time / typical_time - 1``, at the coefficient 0."""
@@ -112,8 +115,9 @@ class WithinSites(CoxLikelihood):
         predictors = self.design.predictors(frame, parameters)
         # A common shift does not change the likelihood, and keeps the exponentials in range.
         centre = predictors[sets.has_event].mean() if sets.has_event.any() else 0.0
-        rows = RowTerms(frame, self.design, sets, predictors - centre)
-        return rows, EventTerms(sets.timeline, rows.cell_sums())
+        weights = self.weights.of(frame) if self.weights else None
+        rows = RowTerms(frame, self.design, sets, predictors - centre, weights)
+        return rows, EventTerms(sets.timeline, rows.cell_sums(), rows.event_weights() if self.weights else None)
 
     def _risk_sets(self, frame: Frame) -> RiskSets:
         def compute() -> RiskSets:
@@ -142,7 +146,10 @@ class AcrossSites(CoxLikelihood):
         if _is_second_round(interim):
             return self._derivative_sums()
         about = "for each time with an event, a sum of each column over the rows at risk, and over tied events"
-        return {"risks": Sum((len(parameters) + 1, len(self.timeline.cells)), about=about), **_OVERFLOW_FLAG}
+        sums = {"risks": Sum((len(parameters) + 1, len(self.timeline.cells)), about=about), **_OVERFLOW_FLAG}
+        if self.weights:
+            sums[_EVENT_WEIGHTS] = Sum(len(self.timeline.times), about="the weights of the events at each time")
+        return sums
 
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
@@ -150,7 +157,10 @@ class AcrossSites(CoxLikelihood):
         if _is_second_round(interim):
             return rows.derivatives(interim["hazards"], self._weightings(self.timeline))
         risks = np.ldexp(rows.cell_sums(), self._exponents(interim)[self.timeline.cells])
-        return {"risks": np.clip(risks, -LARGEST, LARGEST), OVERFLOWS: float(rows.overflows)}
+        sums = {"risks": np.clip(risks, -LARGEST, LARGEST), OVERFLOWS: float(rows.overflows)}
+        if self.weights:
+            sums[_EVENT_WEIGHTS] = rows.event_weights()
+        return sums
 
     @override
     def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:
@@ -170,7 +180,7 @@ class AcrossSites(CoxLikelihood):
                     "no row is at risk at the time of an event, so a file has changed; start a new job"
                 )
             return {"exponents": exponents - _RESCALING * excess}  # the first round is repeated with these
-        events = EventTerms(self.timeline, np.ldexp(totals["risks"], -exponents[cells]))
+        events = EventTerms(self.timeline, np.ldexp(totals["risks"], -exponents[cells]), totals.get(_EVENT_WEIGHTS))
         centres = events.centres() if self.is_robust else {}
         return {"hazards": events.hazards, **events.derivatives(self._weightings(self.timeline)), **centres}
 
@@ -180,7 +190,8 @@ class AcrossSites(CoxLikelihood):
 
     def _rows(self, parameters: Floats, frame: Frame) -> RowTerms:
         predictors = self.design.predictors(frame, parameters) - self.mean_offset
-        return RowTerms(frame, self.design, self.event_times.risk_sets(frame), predictors)
+        weights = self.weights.by_time(frame) if self.weights else None
+        return RowTerms(frame, self.design, self.event_times.risk_sets(frame), predictors, weights)
 
     def _exponents(self, interim: Memory) -> Any:
         """Return the power of two by which the sites scale the sums of each event time."""
