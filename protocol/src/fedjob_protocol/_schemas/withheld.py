@@ -4,10 +4,14 @@ In a project, the sites decide together on each of these figures. It then covers
 it. If only one site left it out, the difference to another total would be that site's part.
 """
 
+import json
 from typing import Final
 
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._tables.clearance import Clearance
 
+MODEL: Final = "model"
+"""All figures of a further model that has too few patients."""
 ELIGIBLE: Final = "eligible"
 """The number of rows in the subset, complete or not."""
 CAUSE: Final = "the project withholds figures that could single out a few patients, alone or with its earlier analyses"
@@ -26,3 +30,24 @@ def by_group(variable: Node) -> str:
 def gaps(variable: Node) -> str:
     """Name the number of eligible rows that lack a variable of the model."""
     return f"gaps {variable.key}"
+
+
+def of_model(model: str, figure: str = MODEL) -> str:
+    """Name a figure of one of a job's models. The main model has an empty name."""
+    return f"{json.dumps(model)} {figure}" if model else figure
+
+
+def for_model(clearance: Clearance | None, model: str) -> Clearance | None:
+    """Return a job's clearance as one of its models sees it."""
+    if clearance is None or not model:
+        return clearance
+    prefix = of_model(model, "")
+    figures = tuple(name.removeprefix(prefix) for name in clearance.withheld if name.startswith(prefix))
+    return clearance.model_copy(update={"withheld": figures})
+
+
+def refusal_of(clearance: Clearance | None) -> str | None:
+    """Return why the sites send nothing for a model, given its own clearance; ``None`` if they accept it."""
+    if clearance is None or MODEL not in clearance.withheld:
+        return None
+    return "it has no patients, or too few for the project's rules; widen its subset, or use fewer terms"
