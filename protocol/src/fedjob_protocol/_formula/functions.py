@@ -10,18 +10,24 @@ The result is a *factor*, a categorical variable, with the *levels* ``(0,50]`` a
 """
 
 import math
-from collections.abc import Callable, Iterator
-from itertools import pairwise
+import operator
+import re
+from collections.abc import Callable, Iterator, Mapping
+from itertools import pairwise, product
 from typing import Final, TypeAlias
 
-from fedjob_protocol._formula.tree import DOT, PRECEDENCE, SITE, FormulaError, Node
-from fedjob_protocol._tables.keys import key_among, name_key, value_key
+from fedjob_protocol._formula.tree import DOT, PRECEDENCE, SITE, FormulaError, Node, call_of
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import is_number, key_among, name_key, value_key
+from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import MAX_LEVELS
 
 Levels: TypeAlias = tuple[str, ...]
 LOGICAL_LEVELS: Final = ("FALSE", "TRUE")
 COMPARISONS: Final = ("==", "!=", "<", "<=", ">", ">=")
 FACTORS: Final = ("factor", "as.factor", "ordered")
+CONDITIONS: Final = (*COMPARISONS, "%in%", "is.na", "&", "|", "!")
+WITH_LEVELS: Final = (*CONDITIONS, *FACTORS, "relevel", "cut")
 WRAPPERS: Final = ("(", "I")
 DAYS: Final = {"secs": 1 / 86400, "mins": 1 / 1440, "hours": 1 / 24, "days": 1.0, "weeks": 7.0}
 """The days in each unit of ``difftime``."""
@@ -30,8 +36,8 @@ SIGNATURES: Final = {
     **dict.fromkeys((*WRAPPERS, "log2", "log10", "log1p", "sqrt", "exp", "abs", "is.na", "as.Date", "as.factor"), "x"),
     "as.numeric": "x",
     "log": "x base?",
-    "pmin": "x y",
-    "pmax": "x y",
+    "pmin": "x y na.rm?",
+    "pmax": "x y na.rm?",
     "ifelse": "test yes no",
     "difftime": "time1 time2 tz! units",
     "factor": "x levels? labels?",
@@ -45,6 +51,15 @@ _OUTER_SIGNATURES: Final = {"Surv": "time time2? event?", "offset": "object", "c
 """The functions that structure a formula, and cannot stand inside an expression."""
 _ROW_OPERATORS: Final = frozenset({*PRECEDENCE, "!"} - {"~", ":", "%in%"})
 _OPERAND_NAMES: Final = ("x", "y", "base", "test", "yes", "no", "time1", "time2")
+_ON_CODES: Final[Mapping[str, Callable[[float, float], float]]] = {
+    "+": operator.add,
+    "-": operator.sub,
+    "*": operator.mul,
+    "pmin": min,
+    "pmax": max,
+}
+"""The arithmetic whose results can be the levels of a factor, as in ``factor(relapse + 2 * death)``."""
+_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _SPLINE: Final = "state all knots, as in ns(age, knots = c(50, 65), Boundary.knots = c(30, 85))"
 _REMEDIES: Final = {
     **dict.fromkeys(("ns", "bs", "rcs", "s", "pspline"), _SPLINE),
@@ -95,8 +110,15 @@ def check(node: Node, *, is_term: bool = False) -> None:
         literals(node.arguments[1])
     elif node.is_call("difftime"):
         days_per_unit(node)
-    elif node.is_call("cut", *FACTORS, "relevel") and source_column(node) is None:
-        levels(node, of_column=lambda _: None)  # with a source column, the levels would depend on the data
+    elif node.is_call("pmin", "pmax"):
+        skips_missing(node)
+    elif node.is_call("cut", *FACTORS, "relevel", "ifelse") and not _has_reference_in_data(node):
+        levels(node, of_column=lambda _: None)
+
+
+def _has_reference_in_data(node: Node) -> bool:
+    """Return whether only the sites can tell if the reference of a factor is among its levels."""
+    return bool(level_columns(node)) and any(part.is_call("relevel") for part in node.walk())
 
 
 def operands(call: Node) -> list[Node]:
@@ -163,6 +185,11 @@ def flag(call: Node, name: str, *, default: bool) -> bool:
     return argument.text.startswith("T")
 
 
+def skips_missing(call: Node) -> bool:
+    """Return whether a call is ``pmin`` or ``pmax`` with ``na.rm = TRUE``."""
+    return call.is_call("pmin", "pmax") and flag(call, "na.rm", default=False)
+
+
 def days_per_unit(call: Node) -> float:
     """Return the unit of ``difftime``. R's default depends on the data, so it has to be stated."""
     unit = bound(call)["units"]
@@ -179,7 +206,7 @@ def labels(call: Node) -> list[str]:
     elif "levels" in arguments:
         names = _names(arguments["levels"])
     else:
-        raise FormulaError(f"{call.text}: its levels are not known; state them, as in levels = c(1, 2, 3)")
+        raise _unknown_levels(call)
     shown_names = _names(arguments["labels"]) if "labels" in arguments else names
     has_duplicate = len(set(map(value_key, names))) < len(names)
     if has_duplicate or len(shown_names) != len(names):
@@ -190,6 +217,13 @@ def labels(call: Node) -> list[str]:
 def unwrapped(node: Node) -> Node:
     """Return an expression without parentheses and ``I``."""
     return unwrapped(node.arguments[0]) if node.is_call(*WRAPPERS) else node
+
+
+def as_variable(node: Node) -> Node:
+    """Return an expression as a term of a formula has it: ``a + b`` becomes ``I(a + b)``, and ``log(a)`` stays."""
+    node = unwrapped(node)
+    is_operation = node.kind == "Call" and node.name not in SIGNATURES
+    return call_of("I", node) if is_operation else node
 
 
 def source_column(node: Node) -> str | None:
@@ -204,6 +238,46 @@ def _is_bare_factor(node: Node) -> bool:
     return node.is_call(*FACTORS) and len(node.arguments) == 1
 
 
+def is_stated_date(node: Node) -> bool:
+    """Return whether an expression is a text such as ``"2024-01-31"``."""
+    return node.kind == "Text" and bool(_DATE.fullmatch(node.name))
+
+
+def branches(node: Node) -> list[Node]:
+    """Return the expressions among which ``ifelse`` chooses, also within nested ones, but not ``NA``."""
+    node = unwrapped(node)
+    if not node.is_call("ifelse"):
+        return [] if node.is_constant("NA") else [node]
+    _, yes, no = operands(node)
+    return [*branches(yes), *branches(no)]
+
+
+def is_logical(node: Node) -> bool:
+    """Return whether an expression gives only TRUE and FALSE."""
+    choices = branches(node)
+    return bool(choices) and all(each.is_call(*CONDITIONS) or each.is_constant(*LOGICAL_LEVELS) for each in choices)
+
+
+def has_levels(node: Node) -> bool:
+    """Return whether an expression is a condition or a factor, whatever the kinds of its columns are."""
+    node = unwrapped(node)
+    if node.is_call("ifelse"):
+        return is_logical(node) or bool(_words(node))
+    return node.is_call(*WITH_LEVELS)
+
+
+def level_columns(node: Node) -> frozenset[str]:
+    """Return the columns whose values decide which levels a factor has: ``b`` for ``factor(ifelse(a > 0, 1, b))``."""
+    node = unwrapped(node)
+    if node.is_call("ifelse"):
+        inputs = branches(node)
+    elif node.is_call("relevel", "as.numeric", *_ON_CODES) or _is_bare_factor(node):
+        inputs = operands(node)
+    else:
+        return node.columns if node.kind == "Column" else frozenset()
+    return frozenset(key for each in inputs for key in level_columns(each))
+
+
 def levels(node: Node, of_column: Callable[[str], Levels | None]) -> Levels | None:
     """Return the levels that an expression can have, with the reference first; ``None`` for numbers.
 
@@ -212,8 +286,10 @@ def levels(node: Node, of_column: Callable[[str], Levels | None]) -> Levels | No
     node = unwrapped(node)
     if node.kind == "Column":
         return of_column(name_key(node.name))
-    if node.is_call(*COMPARISONS, "&", "|", "!", "%in%", "is.na"):
+    if node.kind == "Call" and is_logical(node):
         return LOGICAL_LEVELS
+    if node.is_call("ifelse"):
+        return _levels_of_choice(node, of_column)
     if node.is_call("relevel"):
         operand_levels = levels(bound(node)["x"], of_column)
         return _relevelled(node, operand_levels or ())
@@ -221,12 +297,60 @@ def levels(node: Node, of_column: Callable[[str], Levels | None]) -> Levels | No
         operand_levels = levels(node.arguments[0], of_column)
         if operand_levels is not None:
             return operand_levels
-        if source_column(node):
-            return ()  # a factor of a column whose levels are not known
+        return in_order(_possible_values(node.arguments[0], of_column, factor=node))
     if not node.is_call(*FACTORS, "cut"):
         return None
     label_by_key = {value_key(name): name for name in labels(node)}  # equal labels join their levels
     return tuple(label_by_key.values())
+
+
+def _words(choice: Node) -> list[str]:
+    return [each.name for each in branches(choice) if each.kind == "Text" and not is_stated_date(each)]
+
+
+def _levels_of_choice(call: Node, of_column: Callable[[str], Levels | None]) -> Levels | None:
+    """Return the sorted levels of ``ifelse`` if it can give a word, whether a stated one or that of a column."""
+    spellings: dict[str, str] = {}
+    for word in _words(call):
+        earlier = spellings.setdefault(value_key(word), word)
+        if earlier != word:
+            raise FormulaError(f"{call.text}: {earlier!r} and {word!r} count as one value; change one of them")
+    columns = [name_key(each.name) for each in branches(call) if each.kind == "Column"]
+    from_columns = {level for key in columns for level in of_column(key) or ()}
+    if not spellings and all(map(is_number, from_columns - {OTHER})):
+        return None
+    keys = _possible_values(call, of_column, factor=call)
+    return tuple(spellings.get(key, key) for key in in_order(keys))
+
+
+def _possible_values(node: Node, of_column: Callable[[str], Levels | None], factor: Node) -> set[str]:
+    """Return the keys of all values that a part of a factor can have: 0 and 2 for ``2 * (age > 50)``."""
+    node = unwrapped(node)
+    if node.kind == "Column":
+        return set(of_column(name_key(node.name)) or ())
+    if node.kind != "Call":
+        return set(map(value_key, literals(node)))
+    if node.is_call("ifelse"):
+        return {key for each in branches(node) for key in _possible_values(each, of_column, factor)}
+    if has_levels(node):
+        return set(map(value_key, levels(node, of_column) or ()))
+    if not node.is_call("as.numeric", *_ON_CODES):
+        raise _unknown_levels(factor)
+    inputs = [_possible_values(operand, of_column, factor) for operand in operands(node)]
+    if node.is_call("-") and len(inputs) == 1:
+        inputs.insert(0, {"0"})
+    keys, *others = inputs
+    for other in others:
+        if not all(map(is_number, keys | other)) or len(keys) * len(other) > MAX_LEVELS:
+            raise _unknown_levels(factor)
+        results = {value_key(_ON_CODES[node.name](float(x), float(y))) for x, y in product(keys, other)}
+        keys = keys | other if skips_missing(node) else results
+    return keys
+
+
+def _unknown_levels(factor: Node) -> FormulaError:
+    remedy = "state them, as in factor(x, levels = c(1, 2, 3)), or form groups with cut()"
+    return FormulaError(f"{factor.text}: its levels are not known; {remedy}")
 
 
 def _relevelled(call: Node, names: Levels) -> Levels:
@@ -292,3 +416,8 @@ def is_plain(variable: Node) -> bool:
     if variable.is_call(*FACTORS):
         variable = bound(variable)["x"]  # the argument x of factor(x, levels = …)
     return bool(source_column(variable))
+
+
+def uncoded(variable: Node) -> Node:
+    """Return a variable without the functions that only code it: ``arm`` for ``relevel(factor(arm), "b")``."""
+    return uncoded(bound(variable)["x"]) if variable.is_call(*WRAPPERS, *FACTORS, "relevel") else variable

@@ -34,6 +34,7 @@ _HINTS: Final = {
 }
 """The advice for some unexpected tokens. The empty one is the end of the text."""
 _END: Final = ""
+_SHORT_FLAGS: Final = {"T": "TRUE", "F": "FALSE"}
 
 
 class _Token(NamedTuple):
@@ -50,7 +51,7 @@ def parse(text: str) -> Node:
     parser = _Parser([*_tokens(text), _Token("sign", _END, len(text))])
     tree = parser.expression(weakest=0, depth=0)
     parser.expect(_END)
-    _check_size(tree)
+    check_size(tree)
     return tree
 
 
@@ -59,14 +60,14 @@ def verified(tree: Node) -> Node:
 
     Otherwise a server could have one thing computed while a site's log shows another.
     """
-    _check_size(tree)
+    check_size(tree)
     if parse(tree.text) != tree:
         raise FormulaError("is a tree that differs from its own text; give the text")
     return tree
 
 
-def _check_size(tree: Node) -> None:
-    """Count the nodes level by level, since recursion would fail on a tree that is too deep."""
+def check_size(tree: Node) -> None:
+    """Raise `FormulaError` for a large tree. It counts level by level, since recursion would fail on a deep one."""
     level = [tree]
     nodes = 0
     for _ in range(MAX_DEPTH):
@@ -169,7 +170,8 @@ class _Parser:
             keywords.append(self._keyword())
             arguments.append(self.expression(weakest=0, depth=depth))
         self.expect(")")
-        return Node(kind="Call", name=name, arguments=tuple(arguments), keywords=tuple(keywords))
+        call = Node(kind="Call", name=name, arguments=tuple(arguments), keywords=tuple(keywords))
+        return _in_pairs(call) if call.is_call("pmin", "pmax") else call
 
     def _keyword(self) -> str:
         """Consume the ``name =`` of an argument and return the name; for a positional one, an empty text."""
@@ -179,6 +181,27 @@ class _Parser:
         keyword = self._tokens.pop().text
         self.expect("=")
         return keyword
+
+
+def _in_pairs(call: Node) -> Node:
+    """Turn ``pmin(a, b, c)`` into ``pmin(pmin(a, b), c)``, so that the sites' rules see each comparison."""
+    operands = []
+    options = []
+    for keyword, argument in zip(call.keywords, call.arguments, strict=True):
+        if keyword == "na.rm":
+            is_short = argument.kind == "Column" and argument.name in _SHORT_FLAGS
+            options.append(Node(kind="Constant", name=_SHORT_FLAGS[argument.name]) if is_short else argument)
+        elif keyword:
+            return call
+        else:
+            operands.append(argument)
+    if len(operands) < 2:
+        return call
+    keywords = ("", "", *["na.rm"] * len(options))
+    nested, *others = operands
+    for other in others:
+        nested = Node(kind="Call", name=call.name, arguments=(nested, other, *options), keywords=keywords)
+    return nested
 
 
 def _unquoted(text: str) -> str:

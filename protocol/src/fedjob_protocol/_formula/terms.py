@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, TypeAlias
 
+from fedjob_protocol._formula.derived import as_groups
 from fedjob_protocol._formula.functions import bound, check
 from fedjob_protocol._formula.tree import DOT, SITE, FormulaError, Node, column
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
@@ -84,7 +85,7 @@ def distinct(nodes: Iterable[Node | None]) -> tuple[Node, ...]:
 
 def label(term: Term) -> str:
     """Return the name of a term."""
-    return ":".join(variable.name if variable.kind == "Column" else variable.text for variable in term)
+    return ":".join(variable.column_name or variable.text for variable in term)
 
 
 def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
@@ -123,7 +124,7 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
         terms=tuple(term for term in terms if not term[0].is_call(*_SPECIALS)),
         has_intercept=expansion.has_intercept,
         offsets=tuple(bound(call)["object"] for call in _calls(terms, "offset")),
-        strata=tuple(strata.values()),
+        strata=tuple(map(as_groups, strata.values())),
         cluster=bound(clusters[0])["x"] if clusters else None,
         has_random_intercept=bool(_calls(terms, "|")),
         removed=distinct(removed),
@@ -178,7 +179,7 @@ def _check_special(call: Node) -> None:
         if not (accepts_site and node.is_constant(SITE)):
             _check_variable(node)
         if call.is_call("cluster") and node.kind == "Call":
-            raise FormulaError(f"{call.text}: name a column, or .site")
+            raise FormulaError(f"{call.text}: name a column of the file, or .site")
 
 
 class _Expansion:

@@ -6,9 +6,11 @@ normalised name, here ``age``, under which sites with different spellings agree.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Final, Literal
+
+from typing_extensions import override
 
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Message
@@ -51,14 +53,24 @@ class Node(Message):
     keywords: tuple[str, ...] = ()
     """For a function: the name of each argument, or an empty one."""
 
+    @property
+    def alias(self) -> str:
+        """The name of the derived column that this expression defines, or an empty text."""
+        return ""
+
+    @property
+    def column_name(self) -> str:
+        """The name of a column, whether it is derived or in the file; empty for any other expression."""
+        return self.alias or (self.name if self.kind == "Column" else "")
+
     @cached_property
     def text(self) -> str:
-        """The expression in R's notation."""
-        return self._written(as_key=False)
+        """The expression in R's notation, with the names of derived columns."""
+        return column(self.alias).text if self.alias else self._written(as_key=False)
 
     @cached_property
     def key(self) -> str:
-        """`text` with the keys of its columns, by which two expressions are the same variable."""
+        """The text with only the keys of the file's columns, by which two expressions are the same variable."""
         return self._written(as_key=True)
 
     @cached_property
@@ -80,6 +92,12 @@ class Node(Message):
         for argument in self.arguments:
             yield from argument.walk()
 
+    def with_arguments(self, arguments: Iterable["Node"]) -> "Node":
+        """Return this node with other arguments, and without an `alias`."""
+        return Node(
+            kind=self.kind, name=self.name, number=self.number, arguments=tuple(arguments), keywords=self.keywords
+        )
+
     def _written(self, *, as_key: bool) -> str:
         if self.kind == "Column":
             name = name_key(self.name) if as_key else self.name
@@ -93,6 +111,29 @@ class Node(Message):
         if self.name in PRECEDENCE or self.name in PREFIX_PRECEDENCE:
             return _operation_text(self.name, arguments)
         return _call_text(self.name, self.keywords, arguments)
+
+
+class DerivedColumn(Node):
+    """An expression that the user has named. It differs from the unnamed one only in its text."""
+
+    given_name: str
+    written: Node
+    """The definition as the user wrote it, in which other derived columns are mere names."""
+
+    @property
+    @override
+    def alias(self) -> str:
+        return self.given_name
+
+    @property
+    def definition(self) -> str:
+        """The text of the definition."""
+        return self.written.text
+
+
+def call_of(function: str, *arguments: Node) -> Node:
+    """Return the node of a function with positional arguments."""
+    return Node(kind="Call", name=function, arguments=arguments, keywords=("",) * len(arguments))
 
 
 def column(name: str) -> Node:

@@ -10,27 +10,27 @@ A study with ``models`` is a *plan*. Each of its models *resolves* to the parame
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from typing import Annotated, Any, ClassVar, Final, Literal, Self, TypeAlias
 
 from pydantic import (
     AfterValidator,
-    BeforeValidator,
     Field,
     StrictBool,
     ValidationError,
-    WithJsonSchema,
     model_validator,
 )
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.parser import parse, verified
+from fedjob_protocol._formula import functions, sites
+from fedjob_protocol._formula.derived import as_groups, resolved, visible_columns
+from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
+from fedjob_protocol._schemas.study_derived import Derived, Expression, grouping
 from fedjob_protocol._schemas.study_plan import (
     MAIN,
     MAX_MODELS,
@@ -50,16 +50,10 @@ FINE_GRAY: Final = "finegray"
 NEGATIVE_BINOMIAL: Final = "negbin"
 MAX_DESCRIBED: Final = 200
 MAX_TIMES: Final = 20
-MAX_DERIVED: Final = 100
 MAX_LABELS: Final = 1000
 
 _expand_once: Final = lru_cache(maxsize=4 * MAX_MODELS)(expand)
 """Every step of every round needs the terms of the same formula."""
-
-
-def _parsed(value: object) -> object:
-    """Parse the text of a manifest. Sites receive a tree instead."""
-    return parse(value) if isinstance(value, str) else value
 
 
 def _checked_formula(tree: Node) -> Node:
@@ -68,28 +62,15 @@ def _checked_formula(tree: Node) -> Node:
 
 
 def _checked_subset(tree: Node) -> Node:
-    functions.check(tree)
-    if not tree.columns:
+    sites.check_subset(tree)
+    if not tree.columns and not sites.names_sites(tree):
         raise FormulaError(f"{tree.text} reads no column; write a condition such as age >= 18")
     return tree
 
 
-_Expression: TypeAlias = Annotated[
-    Node,
-    BeforeValidator(_parsed),
-    AfterValidator(verified),
-    WithJsonSchema({"type": "string"}),
-]
 _Name: TypeAlias = Annotated[Line, Field(min_length=1, max_length=253)]
 _Times: TypeAlias = Annotated[tuple[Annotated[Number, Field(gt=0, le=1e15)], ...], Field(max_length=MAX_TIMES)]
 _Labels: TypeAlias = Annotated[dict[_Name, _Name], Field(max_length=MAX_LABELS)]
-
-
-class DerivedColumn(Message):
-    """A name for an expression."""
-
-    name: _Name
-    expression: _Expression
 
 
 class StudyParameters(Message):
@@ -97,14 +78,16 @@ class StudyParameters(Message):
 
     has_table_one: ClassVar[bool] = True
 
-    formula: Annotated[_Expression, AfterValidator(_checked_formula)] = Field(examples=["ill ~ age + .site"])
+    derived: Derived = ()  # first, since the expressions below are validated with it
+    """Computed columns, each with a `name` and an `expression` that may use the others (Study)."""
+    formula: Annotated[Expression, AfterValidator(_checked_formula)] = Field(examples=["ill ~ age + .site"])
     """The model in R's notation, such as `outcome ~ arm * sex + log(crp) + .site` (Study)."""
     model: Identifier | None = None
     """linear, logistic, poisson, negbin, ordinal, cox or finegray; by default the one that fits the outcome (Study)."""
-    subset: Annotated[_Expression, AfterValidator(_checked_subset)] | None = None
+    subset: Annotated[Expression, AfterValidator(_checked_subset)] | None = None
     """The rows that are analysed, such as `age >= 18` (Study)."""
     by: _Name | None = None
-    """The column that defines the groups to compare in Table 1 and in the survival curves (Study)."""
+    """The column or expression that defines the groups to compare in Table 1 and in the survival curves (Study)."""
     describe: Annotated[tuple[_Name, ...], Field(max_length=MAX_DESCRIBED)] = ()
     """Further columns for Table 1. A missing value in these columns does not exclude a row (Study)."""
     positive: Annotated[tuple[bool | int | float | _Name, ...], Field(max_length=1000)] = ()
@@ -117,7 +100,7 @@ class StudyParameters(Message):
     """Round survival times up to multiples of this, wherever sites add sums by time (Study)."""
     effect: _Name | None = None
     """The treatment for which to report standardised means or risks, and effects in subgroups (Study)."""
-    propensity: Annotated[_Expression, AfterValidator(_checked_formula)] | None = None
+    propensity: Annotated[Expression, AfterValidator(_checked_formula)] | None = None
     """Weight the rows by a logistic model of the treatment, such as `treat ~ age + sex` (Study)."""
     estimand: Literal["ATE", "ATT", "ATO"] = "ATE"
     """The patients whom propensity weights represent: all, the treated, or those who could get either arm (Study)."""
@@ -127,8 +110,6 @@ class StudyParameters(Message):
     """The times at which to state survival and risks (Study)."""
     periods: _Times = ()
     """The times that divide the follow-up into periods, each with its own hazard ratio for `effect` (Study)."""
-    derived: Annotated[tuple[DerivedColumn, ...], Field(max_length=MAX_DERIVED)] = ()
-    """Computed columns, each with a `name` and an `expression` that may use the earlier ones (Study)."""
     labels: _Labels = Field(default={})
     """The report's words for columns, such as `sex`, and for their values, such as `sex=1` (Study)."""
     units: _Labels = Field(default={})
@@ -171,8 +152,9 @@ class StudyParameters(Message):
             raise ValueError("strata(.site) and (1 | .site) both give each site an intercept; remove one of them")
         if formula.has_site_intercepts and self.model == ORDINAL:
             raise ValueError("an ordinal model cannot have strata(.site); use .site")
-        if self.positive and (formula.outcome.kind != "Column" or self.model == ORDINAL):
+        if self.positive and (not formula.outcome.column_name or self.model == ORDINAL):
             raise ValueError("positive needs a single column as the outcome, and no ordinal model; remove it")
+        _ = self.selection().by  # checks the groups, and the levels of a derived outcome
         if self.time_grid and not is_survival:
             raise ValueError("timeGrid needs Surv(time, event) before the ~; remove it")
         if self.site_estimates and self.by is None:
@@ -182,9 +164,9 @@ class StudyParameters(Message):
     def main(self) -> "StudyParameters":
         """The main model alone, with the defaults that follow from its other settings."""
         changes: dict[str, Any] = {"models": ()}
-        if self.propensity and (treatment := self.propensity.arguments[0]).kind == "Column":
-            changes["by"] = self.by or treatment.name
-            changes["effect"] = self.effect or treatment.name
+        if self.propensity and (treatment := self.propensity.arguments[0].column_name):
+            changes["by"] = self.by or treatment
+            changes["effect"] = self.effect or treatment
         return self.model_copy(update=changes)
 
     @cached_property
@@ -203,7 +185,7 @@ class StudyParameters(Message):
     def _further(self, entry: PlanEntry) -> "FurtherModel":
         main = {to_camel(name): getattr(self, name) for name in self.model_fields_set}
         main = {name: value for name, value in main.items() if value is not None}
-        settings = resolved_settings(main, _own_settings(entry), entry.without)
+        settings = resolved_settings(main, _own_settings(entry, self.derived), entry.without)
         if settings["formula"].arguments[0].is_call("ordered"):
             settings.setdefault("model", ORDINAL)
         return FurtherModel.model_validate(settings)
@@ -225,9 +207,17 @@ class StudyParameters(Message):
         """True if the formula takes all columns."""
         return any(node.is_constant(DOT) for node in self.formula.walk())
 
+    def variable(self, name: str) -> Node:
+        """Return the derived column of some name, or else the column of the file."""
+        return resolved(column(name), self.derived)
+
     def selection(self, columns: Iterable[str] = ()) -> "Selection":
         """Return what the main model reads, given the keys of a table's columns with numbers or categories."""
-        return Selection(self.main, _expand_once(self.main.formula, tuple(in_order(columns))))
+        formula = _expand_once(self.main.formula, tuple(in_order(columns)))
+        selection = Selection(self.main, formula)
+        if selection.has_coded_outcome:
+            return Selection(self.main, replace(formula, outcome=as_groups(formula.outcome)))
+        return selection
 
     def selections(self, columns: Iterable[str] = ()) -> dict[str, "Selection"]:
         """Return the selection of each model of the plan, by its name."""
@@ -248,7 +238,7 @@ class FurtherModel(StudyParameters):
     has_table_one: ClassVar[bool] = False
 
 
-def _own_settings(entry: PlanEntry) -> dict[str, Any]:
+def _own_settings(entry: PlanEntry, derived: Derived) -> dict[str, Any]:
     """Return the settings that a further model states, with its formula and subset parsed."""
     settings = entry.settings
     known = [name for name in map(to_camel, StudyParameters.model_fields) if name not in OF_WHOLE_PLAN]
@@ -265,7 +255,7 @@ def _own_settings(entry: PlanEntry) -> dict[str, Any]:
         if not isinstance(settings[name], str):
             raise FormulaError(f"{name} is no text; write it in R's notation")
         try:
-            settings[name] = checked(parse(settings[name]))
+            settings[name] = checked(resolved(parse(settings[name]), derived))
         except FormulaError as error:
             raise ValueError(f"{name}: {error}") from None
     return settings
@@ -287,8 +277,26 @@ class Selection:
 
     @cached_property
     def by(self) -> Node | None:
-        """The column that defines the groups of Table 1 and of the survival curves."""
-        return None if self.parameters.by is None else column(self.parameters.by)
+        """The variable that defines the groups of Table 1 and of the survival curves."""
+        study = self.parameters
+        if study.by is None:
+            return None
+        named = distinct([study.formula, study.subset, *self.described])
+        try:
+            return grouping(study.by, study.derived, known_keys={key for node in named for key in node.columns})
+        except FormulaError as error:
+            raise FormulaError(f"by: {error}") from None
+
+    @cached_property
+    def described(self) -> tuple[Node, ...]:
+        """The variables that ``describe`` names."""
+        return distinct(map(self.parameters.variable, self.parameters.describe))
+
+    @cached_property
+    def computed_descriptions(self) -> tuple[Node, ...]:
+        """The computed variables that are summed although the model lacks them, such as a derived ``by``."""
+        modelled = {variable.key for variable in self.formula.variables}
+        return tuple(node for node in self.variables if node.kind == "Call" and node.key not in modelled)
 
     @property
     def has_coded_outcome(self) -> bool:
@@ -304,7 +312,10 @@ class Selection:
     def variables(self) -> tuple[Node, ...]:
         """The variables of the formula, then each column that they read or that Table 1 describes."""
         columns = (node for variable in self.formula.variables for node in variable.walk() if node.kind == "Column")
-        return distinct([*self.formula.variables, *columns, self.by, *map(column, self.parameters.describe)])
+        derived = (node for variable in self.formula.variables for node in visible_columns(variable))
+        further = distinct([self.by, *self.described, *derived])
+        inputs = (node for variable in further for node in variable.walk() if node.kind == "Column")
+        return distinct([*self.formula.variables, *columns, *further, *inputs])
 
     @cached_property
     def surveyed(self) -> frozenset[str]:
@@ -328,12 +339,13 @@ class Selection:
     @cached_property
     def categorical(self) -> frozenset[str]:
         """The columns whose levels are needed, even if they are numbers."""
-        factors = (node for node in self.parameters.formula.walk() if node.is_call(*functions.FACTORS, "relevel"))
+        trees = (self.parameters.formula, *self.variables)
+        factors = (node for tree in trees for node in tree.walk() if functions.has_levels(node))
         nodes = [*factors, *self.formula.strata, self.by]
         if self.has_coded_outcome:
             nodes.append(self.formula.outcome)
-        keys = map(functions.source_column, distinct(nodes))  # x for factor(x), but None for factor(x > 0)
-        return frozenset(key for key in keys if key in self.surveyed)
+        # That is x for factor(x), but no column for factor(x > 0).
+        return self.surveyed & {key for node in distinct(nodes) for key in functions.level_columns(node)}
 
     @cached_property
     def plain(self) -> frozenset[str]:

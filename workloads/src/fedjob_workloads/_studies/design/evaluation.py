@@ -16,9 +16,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._formula import functions, sites
+from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.values import Values
@@ -45,6 +46,7 @@ _BINARY: Final[Mapping[str, Callable[[Floats, Floats], Floats]]] = {
     "pmax": np.maximum,
     "log": lambda x, base: np.log(x) / np.log(base),
 }
+_SKIPPING_MISSING: Final[Mapping[str, Callable[[Floats, Floats], Floats]]] = {"pmin": np.fmin, "pmax": np.fmax}
 _COMPARISONS: Final[Mapping[str, np.ufunc]] = {
     "==": np.equal,
     "!=": np.not_equal,
@@ -84,20 +86,34 @@ class _Operand(NamedTuple):
         return self.values.kind == "Date"
 
     @property
+    def is_any_date(self) -> bool:
+        """True for dates, and for a text that states one."""
+        return self.is_date or functions.is_stated_date(self.node)
+
+    @property
     def is_empty(self) -> bool:
         """True if all values are missing, so that they do not show their kind."""
         return bool(np.isnan(self.values.data).all())
 
 
-def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
-    """Return the values of an expression, given those of its columns by key; raise `FormulaError`."""
+def evaluate(node: Node, columns: Mapping[str, Values], fixed: Mapping[str, Values] | None = None) -> Values:
+    """Return the values of an expression, given those of its columns by key; raise `FormulaError`.
+
+    ``fixed`` replaces the values of some of its parts, by their keys. For a subset that names sites, the columns must
+    include `site_column`.
+    """
+    if fixed and node.key in fixed:
+        return fixed[node.key]
+    if sites.is_test(node):
+        site = columns[SITE]
+        return Values(site.mapped([not sites.leaves_out(node, name) for name in site.levels]), "Logical")
     match node.kind:
         case "Column":
             return columns[name_key(node.name)]
         case "Text":  # a category with one level
             return Values(np.zeros(()), "Category", levels=(value_key(node.name),))
         case "Call":
-            operands = [_Operand(operand, evaluate(operand, columns)) for operand in functions.operands(node)]
+            operands = [_Operand(operand, evaluate(operand, columns, fixed)) for operand in functions.operands(node)]
             function = _FUNCTIONS.get(node.name, _arithmetic)
             with np.errstate(all="ignore"):  # as in R, the result is NaN or infinite
                 return function(node, *operands)
@@ -106,25 +122,31 @@ def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
             return Values(np.array(number), "Logical" if node.name in functions.LOGICAL_LEVELS else "Number")
 
 
+def site_column(name: str, rows: int) -> dict[str, Values]:
+    """Return the column that has a site's name in each row."""
+    return {SITE: Values(np.zeros(rows), "Category", (name.lower(),))}
+
+
 def _arithmetic(call: Node, first: _Operand, *others: _Operand) -> Values:
     if not others:
         return Values(_UNARY[call.name](first.numbers))
     result = first
     for other in others:
-        result = _Operand(call, _binary(call.name, result, other))
+        result = _Operand(call, _binary(call, result, other))
     return result.values
 
 
-def _binary(name: str, left: _Operand, right: _Operand) -> Values:
+def _binary(call: Node, left: _Operand, right: _Operand) -> Values:
     """Apply an operator. The difference of two dates is a number of days, and a date plus days is a date."""
-    function = _BINARY[name]
+    name = call.name
+    function = _SKIPPING_MISSING[name] if functions.skips_missing(call) else _BINARY[name]
     has_date = left.is_date or right.is_date
     right_may_be_date = right.is_date or right.is_empty
     if name == "-" and has_date and right_may_be_date:
         return Values(left.days - right.days)
     if name in ("+", "-") and left.is_date:
         return Values(function(left.days, right.numbers), "Date")
-    if name in ("pmin", "pmax") and has_date:
+    if name in ("pmin", "pmax") and (left.is_any_date or right.is_any_date):
         return Values(function(left.days, right.days), "Date")
     return Values(function(left.numbers, right.numbers))
 
@@ -132,7 +154,7 @@ def _binary(name: str, left: _Operand, right: _Operand) -> Values:
 def _compare(call: Node, left: _Operand, right: _Operand) -> Values:
     tests_equality = call.name in ("==", "!=")
     for one, other in ((left, right), (right, left)):
-        if one.node.kind == "Column" and one.is_empty:
+        if one.node.columns and one.is_empty:
             return Values(one.values.data, "Logical")  # missing in every row
         if tests_equality and other.node.kind in ("Text", "Number"):
             _check_yes_and_no(call, one, functions.literals(other.node))
@@ -218,12 +240,27 @@ def _logic(call: Node, *operands: _Operand) -> Values:
 
 
 def _ifelse(call: Node, test: _Operand, yes: _Operand, no: _Operand) -> Values:
-    gives_category = any(branch.node.kind == "Text" or branch.values.kind == "Logical" for branch in (yes, no))
-    if gives_category or not test.node.columns:
-        raise FormulaError(f"{call.text}: ifelse chooses between numbers by a column; use the comparison itself")
+    if not test.node.columns:
+        raise FormulaError(f"{call.text}: the test of ifelse reads no column; write one such as age >= 50")
     condition = test.numbers
-    chosen = np.where(condition != 0, yes.numbers, no.numbers)
-    return Values(np.where(np.isnan(condition), np.nan, chosen))
+
+    def chosen(if_true: Floats, if_false: Floats) -> Floats:
+        return np.where(np.isnan(condition), np.nan, np.where(condition != 0, if_true, if_false))
+
+    if any(branch.is_call(*functions.FACTORS, "cut", "relevel") for branch in functions.branches(call)):
+        raise FormulaError(f"{call.text}: ifelse would give the positions of a factor's levels; use the column itself")
+    if yes.is_any_date or no.is_any_date:
+        return Values(chosen(yes.days, no.days), "Date")
+    if functions.is_logical(call):
+        return Values(chosen(yes.numbers, no.numbers), "Logical")
+    has_words = functions.has_levels(call) or not all(map(is_number, (*yes.values.levels, *no.values.levels)))
+    if not has_words:
+        return Values(chosen(yes.numbers, no.numbers))
+    first = yes.values.as_category(yes.node)
+    second = no.values.as_category(no.node)
+    positions = {level: position for position, level in enumerate(in_order({*first.levels, *second.levels}))}
+    codes = [category.mapped([positions[level] for level in category.levels]) for category in (first, second)]
+    return Values(chosen(*codes), "Category", tuple(positions))
 
 
 def _factor(call: Node, operand: _Operand) -> Values:

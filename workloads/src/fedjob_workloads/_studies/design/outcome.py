@@ -16,7 +16,8 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import Levels, source_column
+from fedjob_protocol._formula.derived import visible_columns
+from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
@@ -159,10 +160,10 @@ def _events(selection: Selection, levels: Levels) -> Levels:
 
 def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
     """Return an outcome with ordered levels. Numbers have an order, but that of words must be stated."""
-    has_no_stated_order = bool(source_column(variable))  # as in grade or ordered(grade), without levels
+    has_no_stated_order = _has_no_stated_order(variable)
     is_numeric = all(map(is_number, levels or ()))
     if levels is None or (has_no_stated_order and not is_numeric):
-        name = next((node for node in variable.walk() if node.kind == "Column"), variable).text
+        name = visible_columns(variable)[0].text
         remedy = f'state its order, as in ordered({name}, levels = c("low", "middle", "high"))'
         raise FormulaError(f"the outcome {variable.text} has {shortened(levels or ['no levels'], 8)}; {remedy}")
     if len(levels) < 3:
@@ -170,3 +171,11 @@ def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
     if has_no_stated_order and not variable.is_call("relevel"):
         levels = in_order(levels)  # by value, since data.parameters.reference may have moved one to the front
     return Outcome(variable, ORDINAL, levels)
+
+
+def _has_no_stated_order(variable: Node) -> bool:
+    """Return whether the levels are merely sorted, as those of ``grade``, ``ordered(grade)`` and ``ifelse`` are."""
+    if variable.is_call(*WRAPPERS, *FACTORS, "relevel"):
+        arguments = bound(variable)
+        return "levels" not in arguments and _has_no_stated_order(arguments["x"])
+    return not variable.is_call("cut")

@@ -20,9 +20,9 @@ from typing import Any
 import numpy as np
 
 from fedjob_protocol._federation.names import MAX_SITES
-from fedjob_protocol._formula import functions
+from fedjob_protocol._formula import functions, sites
 from fedjob_protocol._formula.functions import Levels
-from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_parameters import Selection
@@ -66,7 +66,9 @@ class Census:
     @cached_property
     def words(self) -> list[tuple[Node, str]]:
         """The expression and the word of each test such as ``arm == "a"``. A word that no site has may be misspelt."""
-        trees = filter(None, (self.selection.parameters.formula, self.selection.parameters.subset))
+        trees = filter(
+            None, (self.selection.parameters.formula, self.selection.parameters.subset, *self.selection.variables)
+        )
         pairs = (pair for tree in trees for node in tree.walk() for pair in _compared_words(node))
         return [(tested, word) for tested, word in dict.fromkeys(pairs) if tested.columns]
 
@@ -84,10 +86,16 @@ class Census:
             "words": Sum(len(self.words), about="whether each word in the formula and the subset is a common value"),
             "refusals": Sum(2, about="whether the policy withholds event times, and quantiles"),
         }
+        if self._named_sites:
+            sums["named"] = Sum(len(self._named_sites), about="whether the site has each name in the subset")
         if self.clearance:
             sums["powers"] = Sum(2, about="the sum of a numeric outcome, and of its squares")
             sums["present"] = Sum(self._presence_slots, about="whether the site has any analysed row")
         return sums
+
+    @property
+    def _named_sites(self) -> list[str]:
+        return sorted(set(sites.named_sites(self.selection.parameters.subset)))
 
     @property
     def _presence_slots(self) -> int:
@@ -120,6 +128,8 @@ class Census:
             "words": [float(_is_common(frame, node, word)) for node, word in self.words],
             "refusals": [float(withholds_event_times), float(withholds_quantiles)],
         }
+        if self._named_sites:
+            sums["named"] = [float(name in frame.columns[SITE].levels) for name in self._named_sites]
         if frame.consent.clearance:
             sums |= _cleared_flow(frame, frame.consent.clearance)
             sums["codes"], sums["powers"] = pooled_code_sums(frame)
@@ -133,6 +143,9 @@ class Census:
 
         A flag becomes 0 or 1, so that the stored state does not depend on how many sites have raised it.
         """
+        for name, count in zip(self._named_sites, totals.get("named", ()), strict=True):
+            if not count:
+                raise FormulaError(f"the subset names the site {name!r}, which the job does not have; correct it")
         flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
         with_rows = [client for client, rows in weights.items() if rows]
         memory = {**totals, **flags, "clients": sorted(weights), "sites": sorted(with_rows)}

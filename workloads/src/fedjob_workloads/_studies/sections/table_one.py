@@ -17,8 +17,9 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula import functions
+from fedjob_protocol._formula.derived import visible_columns
 from fedjob_protocol._formula.terms import distinct, label
-from fedjob_protocol._formula.tree import FormulaError, Node, column
+from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_result import Characteristic, Group, Summary, TableOne
 from fedjob_protocol._schemas.withheld import CAUSE
@@ -113,17 +114,23 @@ class TableOneSection(Section):
         """The variables of the table: those of the formula in its order, then those of the parameter ``describe``."""
         view = self.view
         nodes = [node for variable in view.formula.variables for node in self._shown_for(variable)]
-        nodes += map(column, view.parameters.describe)
+        nodes += view.selection.described
         # Leave out the column of the groups, the time of entry and all dates. The outcome stays even if it is `by`.
         hidden = {node.key for node in (view.selection.by, view.formula.start) if node}
         hidden.discard(view.formula.outcome.key)
         hidden |= view.dates
+        by = view.selection.by
+        if by and by.alias and by.alias != view.formula.outcome.alias:  # its codes have another key than its groups
+            hidden.add(view.parameters.variable(by.alias).key)
         return [node for node in distinct(nodes) if node.key not in hidden]
 
     def _shown_for(self, variable: Node) -> Iterator[Node]:
         """Yield the columns of a variable, and then itself if it says more: ``cut(age, …)``, but not ``log(age)``."""
         view = self.view
-        columns = [node for node in variable.walk() if node.kind == "Column"]
+        if variable.alias:  # like a column of the file
+            yield variable
+            return
+        columns = visible_columns(variable)
         is_computed = functions.source_column(variable) is None
         is_relabelled = is_computed and variable.is_call(*functions.FACTORS)
         if not is_relabelled:
@@ -218,6 +225,8 @@ class TableOneSection(Section):
 
     def _role(self, variable: Node) -> Literal["Baseline", "Outcome", "Time"]:
         formula = self.view.formula
+        if variable.alias and variable.key == formula.outcome.key:  # it may read the same columns as the time
+            return "Outcome"
         covariates = (covariate for term in formula.terms for covariate in term)
         if any(variable.columns <= covariate.columns for covariate in covariates):
             return "Baseline"

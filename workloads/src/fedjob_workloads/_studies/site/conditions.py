@@ -20,6 +20,7 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import operands, unwrapped
+from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_workloads._studies.site.sample import Sample, expressions
@@ -43,6 +44,8 @@ class _Threshold(NamedTuple):
 def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
     """Yield the parts of a subset that break the rule. A plain criterion may leave out any number of rows."""
     subset = unwrapped(subset)
+    if not subset.columns:  # such as a choice of whole sites
+        return
     if subset.is_call("&"):
         for part in subset.arguments:
             yield from singling_subset(part, sample)
@@ -122,6 +125,8 @@ def _conditions(node: Node, sample: Sample) -> list[Node]:
         first, *others = operands(node)
         sign = ">" if node.is_call("pmin") else "<"
         limit: Node | float = others[0] if others else 0
+        if functions.skips_missing(node):
+            return [_compared(sign, first, limit), *_replaced_gaps(first, *others)]
         return [_compared(sign, first, limit)]
     if node.is_call("cut", "ns"):
         (operand,) = operands(node)
@@ -132,6 +137,13 @@ def _conditions(node: Node, sample: Sample) -> list[Node]:
             points = points[1:-1]
         return [_compared(sign, operand, point) for point in points if np.isfinite(point)]
     return [node] if node.is_call(*_CONDITIONS) else []
+
+
+def _replaced_gaps(first: Node, second: Node) -> Iterator[Node]:
+    """Yield the conditions under which ``na.rm`` takes one operand because the other is missing."""
+    for absent, present in ((first, second), (second, first)):
+        if absent.columns:
+            yield parse(f"is.na({absent.key}) & !is.na({present.key})")
 
 
 def _numbers_as_conditions(tests: Iterable[Node]) -> list[Node]:

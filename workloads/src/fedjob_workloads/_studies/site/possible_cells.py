@@ -75,8 +75,7 @@ class _Inputs:
             (key,) = stand_in.columns
             self.domains[key] = Values(np.array([0.0, 1.0]), "Logical")
             return stand_in
-        arguments = tuple(map(self.rewritten, node.arguments))
-        return Node(kind=node.kind, name=node.name, arguments=arguments, keywords=node.keywords)
+        return node.with_arguments(map(self.rewritten, node.arguments))
 
     def _is_threshold(self, node: Node) -> bool:
         kinds = sorted(unwrapped(argument).kind for argument in node.arguments)

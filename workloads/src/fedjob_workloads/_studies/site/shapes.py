@@ -16,7 +16,7 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_protocol._formula.functions import levels, operands
+from fedjob_protocol._formula.functions import has_levels, operands
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patient_total, patients_of
 from fedjob_workloads._studies.design.evaluation import evaluate
@@ -79,10 +79,7 @@ def rises_and_falls(node: Node, sample: Sample) -> bool:
 
 def is_computed_number(node: Node) -> bool:
     """Return whether a node computes numbers, unlike a column, a condition, a factor or parentheses."""
-    if node.kind != "Call" or node.is_call("(", "I", "factor", "as.factor", "ordered", "relevel"):
-        return False
-    own_levels = levels(node, lambda _: None)  # those that a condition or cut() has, whatever its columns are
-    return own_levels is None
+    return node.kind == "Call" and not node.is_call("(", "I") and not has_levels(node)
 
 
 def _changes_direction(call: Node, sample: Sample) -> bool:

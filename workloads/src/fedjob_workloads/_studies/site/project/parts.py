@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Final, TypeAlias
 
 from fedjob_client._tables.pooled.ledger import Column, Part
-from fedjob_protocol._formula import functions
+from fedjob_protocol._formula import functions, sites
 from fedjob_protocol._formula.functions import operands, source_column, unwrapped
 from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.tree import Node, column
@@ -18,8 +18,8 @@ from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
 
 Grouping: TypeAlias = tuple[Column, ...]
-CONDITIONS: Final = (*functions.COMPARISONS, "%in%", "is.na", "&", "|", "!")
-WITH_LEVELS: Final = (*CONDITIONS, *functions.FACTORS, "relevel", "cut")
+CONDITIONS: Final = functions.CONDITIONS
+WITH_LEVELS: Final = functions.WITH_LEVELS
 
 parsed: Final = lru_cache(maxsize=4096)(parse)
 
@@ -46,11 +46,16 @@ def level_flags(node: Node, levels: Iterable[str] = (NO, YES)) -> Grouping:
 
 
 def meeting(subset: Node) -> Iterator[Column]:
-    """Yield the flag of each condition that a subset joins with ``&``."""
+    """Yield the flag of each condition that a subset joins with ``&``.
+
+    A choice of whole sites has no flag. Such a study is judged by site, and so holds for any of them.
+    """
     subset = unwrapped(subset)
     if subset.is_call("&"):
         for condition in subset.arguments:
             yield from meeting(condition)
+    elif sites.names_sites(subset):
+        return
     elif subset.is_call(*CONDITIONS):
         yield from level_flags(subset, [YES])
     else:  # as in R, a number is true unless it is 0
@@ -65,7 +70,12 @@ def hidden_conditions(call: Node) -> list[Node]:
     if call.is_call("pmin", "pmax"):
         first, second = sorted(operands(call), key=lambda operand: not operand.columns)
         # Both get the same condition, since the rows exactly at a bend are no group.
-        return [parsed(f"{_operand(first)} > {_operand(second)}")]
+        is_above = f"{_operand(first)} > {_operand(second)}"
+        if not functions.skips_missing(call):
+            return [parsed(is_above)]
+        # With na.rm, a missing value is the larger one for pmin, and the smaller one for pmax.
+        deciding, other = (first, second) if call.is_call("pmin") else (second, first)
+        return [parsed(f"is.na({deciding.key}) | !is.na({other.key}) & {is_above}")]
     if call.is_call("abs"):
         return _thresholds(call, ">", [0])
     if call.is_call("ns"):
@@ -84,7 +94,7 @@ def arithmetic(node: Node) -> Iterator[Node]:
     node = unwrapped(node)
     if not node.columns:
         return
-    if node.kind == "Call" and not node.is_call(*WITH_LEVELS):
+    if node.kind == "Call" and not functions.has_levels(node):
         for operand in operands(node):
             yield from arithmetic(operand)
     yield node
