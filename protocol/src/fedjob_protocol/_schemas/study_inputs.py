@@ -8,14 +8,16 @@ A *study* is a job with a model formula, and its *subset* the condition that sel
 *computed* unless it has the unchanged values of one column, its *source column*, as ``age`` and ``factor(arm)`` have.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from itertools import combinations, product
+from typing import NamedTuple
 
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.wire import Line, Message
 
@@ -25,6 +27,8 @@ class InputKind(StrEnum):
 
     SUBSET_COLUMN = "SubsetColumn"
     SUBSET_DURATION = "SubsetDuration"
+    SUBSET = "Subset"
+    """The subset of a further model, for the share of the rows that it keeps."""
     TERM = "Term"
     DURATION = "Duration"
     """A duration inside a condition or a category of the formula."""
@@ -42,6 +46,31 @@ class StudyInput(Message):
     """True for the time of follow-up, whose length differs between sites by design."""
     named_values: tuple[Line, ...] = ()
     """The values for which the subset tests this column."""
+
+
+class InputUse(NamedTuple):
+    """The expression of an input, and the names of the models that have it."""
+
+    node: Node
+    models: tuple[str, ...]
+
+
+def plan_inputs(selections: Mapping[str, Selection], *, is_in_project: bool = False) -> dict[StudyInput, InputUse]:
+    """Return the inputs of all models of a plan, each once."""
+    found: dict[tuple[InputKind, str], list[tuple[str, StudyInput, Node]]] = {}
+    for model, selection in selections.items():
+        inputs = study_inputs(selection, is_in_project=is_in_project)
+        subset = selection.parameters.subset
+        if subset and subset.columns and subset != selections[MAIN].parameters.subset and not is_in_project:
+            inputs[StudyInput(kind=InputKind.SUBSET, name=subset.text)] = subset
+        for study_input, node in inputs.items():
+            found.setdefault((study_input.kind, study_input.name), []).append((model, study_input, node))
+    joined = {}
+    for uses in found.values():
+        models, alike, nodes = zip(*uses, strict=True)
+        named_values = tuple(dict.fromkeys(value for each in alike for value in each.named_values))
+        joined[alike[0].model_copy(update={"named_values": named_values})] = InputUse(nodes[0], models)
+    return joined
 
 
 def study_inputs(selection: Selection, *, is_in_project: bool = False) -> dict[StudyInput, Node]:
@@ -72,11 +101,11 @@ def _expressions(selection: Selection) -> Iterator[tuple[InputKind, Node]]:
     is_survival = selection.formula.time is not None
     if is_survival and len(event.columns) == 1 and not functions.source_column(event):
         yield InputKind.EVENT, event
-    for variable in selection.formula.variables:
+    for variable in distinct([*selection.formula.variables, *selection.computed_descriptions]):
         if functions.source_column(variable):
             continue  # the survey compares it
         yield from ((InputKind.DATE, column) for column in _columns(variable))  # any of them may have dates
-        is_numeric = functions.levels(variable, of_column=lambda _: None) is None
+        is_numeric = not functions.has_levels(variable)
         if is_numeric:
             yield InputKind.TERM, variable
         else:

@@ -14,7 +14,7 @@ from typing import Annotated, Final, NamedTuple
 from pydantic import Field
 
 from fedjob_protocol._tables.summary import Count
-from fedjob_protocol.wire import Answer
+from fedjob_protocol.wire import Answer, is_absent
 
 LARGEST_FIGURE: Final = 1e20
 VALUE_HASHES: Final = 256
@@ -26,6 +26,13 @@ class Quartiles(NamedTuple):
     patients: Annotated[Count, Field(gt=0)]
     median: Annotated[float, Field(ge=-LARGEST_FIGURE, le=LARGEST_FIGURE)]
     interquartile_range: Annotated[float, Field(ge=1 / LARGEST_FIGURE, le=LARGEST_FIGURE)]
+
+
+class KeptRows(NamedTuple):
+    """The rows after and before the subset. The first round of a study tells them too."""
+
+    kept: Count
+    offered: Count
 
 
 class InputOutline(Answer):
@@ -48,13 +55,8 @@ class InputOutline(Answer):
     """The `value_hash` of each common value, if the subset names values of this column."""
     lacking_values: tuple[int, ...] = Field(default=(), max_length=VALUE_HASHES)
     """The `value_hash` of each named value that the site lacks."""
-
-
-class KeptRows(NamedTuple):
-    """The rows after and before the subset. The first round of a study tells them too."""
-
-    kept: Count
-    offered: Count
+    rows: KeptRows | None = Field(default=None, exclude_if=is_absent)
+    """The rows that it keeps, if it is the subset of a further model."""
 
 
 class SiteOutline(Answer):

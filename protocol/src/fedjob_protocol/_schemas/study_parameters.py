@@ -8,10 +8,9 @@ columns to read, and which *variables* to compute. For ``ill ~ log(crp)`` with t
 A study with ``models`` is a *plan*. Each of its models *resolves* to the parameters of a study with one model.
 """
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from typing import Annotated, Any, ClassVar, Final, Literal, Self, TypeAlias
 
 from pydantic import (
@@ -26,7 +25,7 @@ from typing_extensions import override
 
 from fedjob_protocol._formula import functions, sites
 from fedjob_protocol._formula.derived import as_groups, resolved, visible_columns
-from fedjob_protocol._formula.parser import parse
+from fedjob_protocol._formula.parser import parse, verified
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
@@ -39,6 +38,8 @@ from fedjob_protocol._schemas.study_plan import (
     as_in_manifest,
     resolved_settings,
 )
+from fedjob_protocol._schemas.study_validation import Validation
+from fedjob_protocol._schemas.study_validation_rules import check_validated_model, check_validated_times
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Identifier, Line, Message, Number
@@ -110,6 +111,8 @@ class StudyParameters(Message):
     """The times at which to state survival and risks (Study)."""
     periods: _Times = ()
     """The times that divide the follow-up into periods, each with its own hazard ratio for `effect` (Study)."""
+    validation: Validation | None = None
+    """Compare the predictions of this, an earlier or a published model with the sites' outcomes (Study)."""
     labels: _Labels = Field(default={})
     """The report's words for columns, such as `sex`, and for their values, such as `sex=1` (Study)."""
     units: _Labels = Field(default={})
@@ -159,6 +162,15 @@ class StudyParameters(Message):
             raise ValueError("timeGrid needs Surv(time, event) before the ~; remove it")
         if self.site_estimates and self.by is None:
             raise ValueError("siteEstimates needs by; name the column of the treatment")
+        self._check_validation(formula)
+
+    def _check_validation(self, formula: Formula) -> None:
+        if self.validation is None:
+            return
+        methods = [name for name in ("propensity", "competing", "periods") if getattr(self, name)]
+        check_validated_model(self.validation, formula, self.model, methods)
+        if formula.time is not None:
+            check_validated_times(self.validation, self.times, self.time_grid)
 
     @cached_property
     def main(self) -> "StudyParameters":
@@ -225,11 +237,20 @@ class StudyParameters(Message):
         return {name: model.selection(keys) for name, model in self.plan.items()}
 
     def for_sites(self) -> dict[str, Any]:
-        """Return the parameters as JSON, with trees for the main model's texts. Only the report needs the labels."""
+        """Return the parameters as JSON, with trees in place of texts. Only the report needs the labels."""
         sent = self.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"labels", "units"})
         if self.models:
-            sent["models"] = json.loads(json.dumps(sent["models"], sort_keys=True))  # as Kubernetes stores them
+            sent["models"] = [self._entry_for_sites(entry) for entry in self.models]
         return sent
+
+    def _entry_for_sites(self, entry: PlanEntry) -> dict[str, Any]:
+        """Return a further model's own settings in one form, however a manifest has ordered and spelt them."""
+        own = _own_settings(entry, self.derived)
+        model = self.plan[entry.name].model_copy(update={"subset": own.get("subset")})
+        fields = {name for name in StudyParameters.model_fields if to_camel(name) in own}
+        dump = partial(model.model_dump, mode="json", by_alias=True, include=fields)
+        # A stated default such as robust: false overrides the main model, but the defaults within a tree are left out.
+        return {"name": entry.name, "without": list(entry.without), **dump(), **dump(exclude_defaults=True)}
 
 
 class FurtherModel(StudyParameters):
@@ -252,10 +273,12 @@ def _own_settings(entry: PlanEntry, derived: Derived) -> dict[str, Any]:
     for name, checked in (("formula", _checked_formula), ("subset", _checked_subset)):
         if name not in settings:
             continue
-        if not isinstance(settings[name], str):
+        if not isinstance(settings[name], str | dict):
             raise FormulaError(f"{name} is no text; write it in R's notation")
         try:
-            settings[name] = checked(resolved(parse(settings[name]), derived))
+            stated = settings[name]
+            tree = parse(stated) if isinstance(stated, str) else verified(Node.model_validate(stated))
+            settings[name] = checked(resolved(tree, derived))
         except FormulaError as error:
             raise ValueError(f"{name}: {error}") from None
     return settings

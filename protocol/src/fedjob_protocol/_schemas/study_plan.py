@@ -8,6 +8,7 @@ so a manifest has lists, and names the removed settings in ``without``. `as_in_m
 """
 
 from collections.abc import Collection, Mapping
+from numbers import Real
 from typing import Annotated, Any, Final
 
 from pydantic import ConfigDict, Field
@@ -15,6 +16,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._schemas.study_validation import spelt_out
 from fedjob_protocol.wire import Line, Message
 
 MAX_MODELS: Final = 30
@@ -22,7 +24,7 @@ MAIN: Final = ""
 """The name of the main model, which no further one can have."""
 OF_WHOLE_PLAN: Final = frozenset({"models", "derived", "labels", "units", "describe"})
 """The settings that a further model cannot state."""
-_OF_OUTCOME: Final = frozenset({"model", "positive", "competing", "times", "periods", "validation"})
+_OF_OUTCOME: Final = frozenset({"model", "positive", "competing", "times", "periods"})
 _DETAILS: Final = {"propensity": "estimand", "effect": "periods", "by": "siteEstimates"}
 """For a setting: the one that has no meaning without it."""
 _LISTS: Final = frozenset({"positive", "describe", "competing", "times", "periods", "without"})
@@ -43,9 +45,14 @@ class PlanEntry(Message):
         return dict(sorted((self.model_extra or {}).items()))
 
 
+def in_model(name: str, message: str) -> str:
+    """Begin a message with the name of its model, unless that is the main one."""
+    return message if name == MAIN else f"model {name!r}: {message}"
+
+
 def as_in_manifest(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return a study's settings with lists in place of mappings by name, and of single values."""
-    converted = {name: _as_list(value) if name in _LISTS else value for name, value in settings.items()}
+    converted = {name: _in_full(name, value) for name, value in settings.items()}
     derived = settings.get("derived")
     if isinstance(derived, Mapping):
         converted["derived"] = [{"name": name, "expression": expression} for name, expression in derived.items()]
@@ -57,8 +64,11 @@ def as_in_manifest(settings: Mapping[str, Any]) -> dict[str, Any]:
     return converted
 
 
-def _as_list(value: object) -> object:
-    return [value] if isinstance(value, str | int | float) else value
+def _in_full(name: str, value: object) -> object:
+    if name == "validation":
+        return spelt_out(value)
+    is_single = isinstance(value, str | Real)
+    return [value] if name in _LISTS and is_single else value
 
 
 def _named(name: object, model: object) -> dict[str, Any]:
@@ -67,7 +77,7 @@ def _named(name: object, model: object) -> dict[str, Any]:
 
 
 def _entry(model: Mapping[str, Any]) -> dict[str, Any]:
-    stated = {to_camel(str(name)): _as_list(value) if name in _LISTS else value for name, value in model.items()}
+    stated = {to_camel(str(name)): _in_full(name, value) for name, value in model.items()}
     entry: dict[str, Any] = {name: value for name, value in stated.items() if value is not None}
     if removed := sorted(stated.keys() - entry.keys()):
         entry["without"] = [*entry.get("without", ()), *removed]
@@ -82,6 +92,8 @@ def resolved_settings(main: Mapping[str, Any], own: Mapping[str, Any], without: 
     outcome = own.get("formula", main["formula"]).arguments[0]
     if outcome.key != main_outcome.key:
         dropped |= _OF_OUTCOME
+    if "formula" in own:
+        dropped.add("validation")
     if not outcome.is_call("Surv"):  # another time keeps the grid, on which the sites' consent may depend
         dropped.add("timeGrid")
     inherited = {name: value for name, value in main.items() if name not in dropped}

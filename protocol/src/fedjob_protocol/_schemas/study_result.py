@@ -127,6 +127,8 @@ class Flow(Answer):
     """The variables whose gaps a project withholds."""
     sites: int | None = Field(default=None, exclude_if=is_absent)
     """The number of sites with analysed rows, in a project, whose records have no site's number of rows."""
+    by_client: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The analysed rows by the index of the client, in a plan, whose records count the rows of all models together."""
 
 
 class Summary(Answer):

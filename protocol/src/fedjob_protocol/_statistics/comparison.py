@@ -95,6 +95,8 @@ def may_compare(summary: SiteSummary) -> bool:
     """Return ``False`` for a formula on a part of a project's sample, in which a flag could describe one patient."""
     if summary.design.clearance is None or not summary.design.has_formula:
         return True
+    if summary.design.has_several_samples:
+        return False
     return summary.sample is not None and summary.rows == summary.sample.rows
 
 

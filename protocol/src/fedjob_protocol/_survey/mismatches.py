@@ -333,6 +333,8 @@ def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design)
         return part.kind is Kind.NUMBER and not any(level.key in known for level in part.levels)
 
     with_rows = {site.name: column[site.name] for site in sites if site.summary.rows}
+    if design.has_several_samples:
+        with_rows = {site.name: column[site.name] for site in sites if column[site.name].missing < site.summary.rows}
     numbers = _sites_where(with_rows, has_true_numbers)
     if words and numbers:
         remedy = f"code it alike with {RECODE}, list it in categorical, or {leave_out(design)}"

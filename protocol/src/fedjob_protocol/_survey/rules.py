@@ -175,7 +175,8 @@ def lacking(summary: SiteSummary, part: ColumnSummary, pooled: Mapping[str, int]
 
 def column_flags(summary: SiteSummary, part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
     """Yield what stands out in a site's column, apart from its mean and spread."""
-    if 2 * part.missing > summary.rows and part.missing >= 2 * MIN_CELL:
+    has_true_gaps = not summary.design.has_several_samples
+    if has_true_gaps and 2 * part.missing > summary.rows and part.missing >= 2 * MIN_CELL:
         yield "sparse"
     if total.has_many_gaps and has_sign(part, Sign.FILLED):
         yield Sign.FILLED

@@ -143,6 +143,8 @@ class Design(Answer):
     """Without a model: the columns that these parameters name. They are surveyed like all others, with their gaps."""
     has_formula: bool = Field(default=False, exclude_if=is_absent)
     """True in a study. The survey then has only the columns that it uses, and the complete rows of its subset."""
+    has_several_samples: bool = Field(default=False, exclude_if=is_absent)
+    """True if columns are used in different rows. Each is summarised in its own, and counts as missing in the rest."""
     data_set: Name | None = Field(default=None, exclude_if=is_absent)
     """`IMAGES` or `TEXTS`; ``None`` for a table. Texts without a label have the outcome `Outcome.NONE`."""
     window: tuple[float, float] | None = Field(default=None, exclude_if=is_absent)

@@ -32,6 +32,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.units import Columns
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._schemas.study_parameters import ORDINAL, StudyParameters
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
 
@@ -83,19 +84,24 @@ class StudyDrafting(WorkloadDraft):
 
     @override
     def compared_columns(self, config: ClientConfig, used: set[str]) -> set[str]:
-        return set(_study_at_site(config).selection(used).read)
+        return {key for selection in _study_at_site(config).selections(used).values() for key in selection.read}
 
     @override
     def missing_column_remedy(self, config: ClientConfig, used: set[str], key: str) -> str | None:
         """Say how a site offers a missing column, if that is the one in ``cluster()``."""
-        cluster = _study_at_site(config).selection(used).formula.cluster
-        if cluster is None or cluster.kind != "Column" or key not in cluster.columns:
+        clusters = (selection.formula.cluster for selection in _study_at_site(config).selections(used).values())
+        cluster = next((node for node in clusters if node and node.kind == "Column" and key in node.columns), None)
+        if cluster is None:
             return None
         setting = shlex.quote(f"data.{config.data.name}.offer.{cluster.name}.kind=Identifier")
         return f"to offer it for cluster(), the site runs `fedjob-client set {setting}`"
 
     @override
     def catalogue_problems(self, config: ClientConfig, columns: Columns) -> list[Problem]:
+        for derived in _study_at_site(config).derived:
+            if name_key(derived.alias) in columns:
+                problem = f"a site already has a column {derived.alias!r}; choose another name"
+                return [Problem("spec.strategy.parameters.derived", problem)]
         if config.privacy is None:
             return []
         if entries := ", ".join(missing_declarations(_study_at_site(config), config, columns)):
@@ -105,7 +111,8 @@ class StudyDrafting(WorkloadDraft):
     @override
     def title(self, spec: FederatedJobSpec, clients: int | str) -> str:
         study = StudyParameters.model_validate(spec.strategy.parameters)
-        return f"{study.formula.text}, {clients} sites"
+        models = f", {len(study.plan)} models" if study.models else ""
+        return f"{study.formula.text}{models}, {clients} sites"
 
     @override
     def noted_settings(self, spec: FederatedJobSpec) -> StudyParameters:

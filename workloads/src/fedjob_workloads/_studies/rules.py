@@ -7,11 +7,18 @@ A study trains nothing at the sites, and ends when its estimates have converged.
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
+from pydantic import ValidationError
 from typing_extensions import override
 
+from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import is_secure, num_clients
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import TrainingSetting, WorkloadRules
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
 from fedjob_workloads._studies.design.table_parameters import contradictions
+
+_PARAMETERS: Final = "spec.strategy.parameters"
 
 
 class StudyRules(WorkloadRules):
@@ -36,9 +43,35 @@ class StudyRules(WorkloadRules):
         return contradictions(parameters)
 
     @override
+    def setting_problems(self, spec: FederatedJobSpec, /) -> Iterator[Problem]:
+        """Yield the settings that would not reach the sites as they are written, or that the job's sites rule out."""
+        yield from _changed_by_kubernetes(spec.strategy.parameters)
+        try:
+            study = StudyParameters.model_validate(spec.strategy.parameters)
+        except ValidationError:  # the check of any strategy's parameters reports it
+            return
+        has_members = any(group.external for group in spec.client_groups)
+        methods = {model.validation.method for model in study.plan.values() if model.validation}
+        has_few_sites = not has_members and num_clients(spec) < MIN_MASKED_SITES
+        if LEAVE_SITE_OUT in methods and is_secure(spec) and has_few_sites:
+            need = f"{LEAVE_SITE_OUT} needs {MIN_MASKED_SITES} sites under secure aggregation"
+            yield Problem(f"{_PARAMETERS}.validation", f"{need}; add sites, or use another method")
+
+    @override
     def planned_rounds(self, spec: FederatedJobSpec, /) -> int | None:
         """Return ``None``: ``spec.rounds`` is a generous limit, which says nothing about the progress."""
         return None
+
+
+def _changed_by_kubernetes(parameters: Mapping[str, Any]) -> Iterator[Problem]:
+    models = parameters.get("models")
+    if isinstance(models, Mapping):
+        example = "[{name: women, subset: sex == 1}]"
+        yield Problem(f"{_PARAMETERS}.models", f"is a mapping, whose order a cluster loses; write a list: {example}")
+    for position, model in enumerate(models if isinstance(models, list) else ()):
+        if isinstance(model, Mapping) and (nulls := [name for name, value in model.items() if value is None]):
+            path = f"{_PARAMETERS}.models[{position}].{nulls[0]}"
+            yield Problem(path, f"is null, which a cluster may drop; write without: [{', '.join(nulls)}]")
 
 
 RULES: Final = StudyRules()

@@ -21,6 +21,7 @@ from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_workloads._studies.plan.warnings import all_warnings
 
 STUDY_WARNING: Final = "Study"
 
@@ -37,7 +38,7 @@ class StudyStatus(WorkloadStatus):
         lines: list[str] = []
         for result in record.results or ():
             if isinstance(result, StudyResult):
-                lines += result.warnings
+                lines += all_warnings(result)
         if len(lines) > limit:
             omitted = len(lines) - limit + 1  # the last place goes to the line that counts them
             lines[limit - 1 :] = [f"and {omitted} more, which `fedjob report` shows"]

@@ -21,22 +21,20 @@ from fedjob_client._tables.workload import Rehearsal, TrialRound, WorkloadTraine
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import Trainer
-from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
+from fedjob_protocol._schemas.study_result import with_site_names
 from fedjob_protocol._statistics.interface import with_findings
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import TableSurvey
+from fedjob_protocol._tables.summary import MAX_NOTES, TableSurvey
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.inputs.findings import plain_findings
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
-from fedjob_workloads._studies.rounds.census import Census
-from fedjob_workloads._studies.rounds.task import within
-from fedjob_workloads._studies.rounds.view import CENSUS, View
+from fedjob_workloads._studies.plan.progress import Progress
+from fedjob_workloads._studies.plan.results import study_result
+from fedjob_workloads._studies.plan.warnings import all_warnings
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.site import description
 from fedjob_workloads._studies.site.guard import StudyGuard
@@ -69,7 +67,7 @@ class StudyTrainerPart(WorkloadTrainer):
     ) -> TableSurvey:
         """Add the findings about the subset, dates and computed terms."""
         first_source = next(iter(sources.values()))
-        study = _frame_of(first_source.site).selection.parameters
+        study = _study_table(first_source.site).study
         question = InputSurvey(study=study).question_after(survey, preparation)
         if question is None:  # there is nothing to compare
             return survey
@@ -83,7 +81,7 @@ class StudyTrainerPart(WorkloadTrainer):
         site_names: Sequence[str],
         survey: TableSurvey,
         preparation: Preparation,
-        run_first_round: Callable[[Algorithm], State],
+        run_first_rounds: Callable[[Algorithm, int], State],
     ) -> Rehearsal:
         """Take the census, which checks the formula against all rows and fits nothing."""
 
@@ -92,23 +90,21 @@ class StudyTrainerPart(WorkloadTrainer):
 
         study = Study.model_validate(config.site_algorithm.parameters)
         try:
-            state = run_first_round(study)
+            state = run_first_rounds(study, 2 if study.models else 1)  # a plan begins with a roll call
+            census = study_result(Progress(study, state), [FlowSection])
         except (AlgorithmError, ClientError) as error:
             errors = (with_names(str(error)),)
             return Rehearsal(survey.model_copy(update={"errors": errors}), preparation=None)
-        selection = study.selection(feature.key for feature in preparation.features)
-        census_totals = within(state.arrays, CENSUS)
-        view = View(Census(selection, preparation), memories={CENSUS: census_totals})
-        flow = FlowSection(view)
-        warnings = (*survey.warnings, *map(with_names, flow.warnings()))
-        census = StudyResult(version=__version__, **flow.results())
+        warnings = (*survey.warnings, *map(with_names, all_warnings(census)))[:MAX_NOTES]
         return Rehearsal(survey.model_copy(update={"warnings": warnings}), preparation, census)
 
     @override
     def trial_round(self, config: ClientConfig, site: SiteTable) -> TrialRound:
         """Only count rows. A census of this site alone could fail without need, as when only others have events."""
-        frame = _frame_of(site)
-        rows = f"{len(frame)} of {frame.offered} rows"
+        table = _study_table(site)
+        frame = table.frame
+        further = [f", {len(other)} in model {name!r}" for name, other in table.frames.items() if other is not frame]
+        rows = f"{len(frame)} of {frame.offered} rows{''.join(further)}"
         return TrialRound(
             line=f"formula: this client would analyse {rows}; `fedjob survey` checks it against all sites",
             results={"name": config.site_algorithm.name, "results": [], "rows": len(frame)},
@@ -123,9 +119,9 @@ class StudyTrainerPart(WorkloadTrainer):
         return description.audited_columns(trainer)
 
 
-def _frame_of(site: SiteTable) -> Frame:
+def _study_table(site: SiteTable) -> StudyTable:
     assert isinstance(site, StudyTable)
-    return site.frame
+    return site
 
 
 TRAINER: Final = StudyTrainerPart()

@@ -176,12 +176,12 @@ def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Result:
     if preparation is None:
         return Result(survey=survey, preparation=None, fit=None)
 
-    def run_first_round(algorithm: Algorithm) -> State:
-        return run_rounds(algorithm, [*trainers.values()], preparation, rounds=1).state
+    def run_first_rounds(algorithm: Algorithm, rounds: int) -> State:
+        return run_rounds(algorithm, [*trainers.values()], preparation, rounds=rounds).state
 
     config = request.clients[0]
     part = next(iter(trainers.values())).workload_part
-    rehearsal = part.rehearse(config, list(trainers), survey, preparation, run_first_round)
+    rehearsal = part.rehearse(config, list(trainers), survey, preparation, run_first_rounds)
     if rehearsal is not None:
         return Result(survey=rehearsal.survey, preparation=rehearsal.preparation, census=rehearsal.census)
     fit = fit_here(trainers, preparation, Newton()) if request.fits else None

@@ -75,7 +75,7 @@ class Inspection:
             signs.append(Sign.MISSING_CODE)
         if seems_categorical and gets_slope:
             signs.append(Sign.PER_UNIT)
-        if summary.missing > 0 and gets_slope:
+        if summary.missing > 0 and gets_slope and not self._site.design.has_several_samples:
             signs.append(Sign.FILLED)
         if key in self._time_keys:
             signs.append(Sign.TIME)

@@ -96,7 +96,7 @@ class WorkloadTrainer:
         site_names: Sequence[str],
         survey: TableSurvey,
         preparation: Preparation,
-        run_first_round: Callable[[Algorithm], State],
+        run_first_rounds: Callable[[Algorithm, int], State],
     ) -> Rehearsal | None:
         """Check a job further after the survey of `fedjob survey`; return ``None`` if there is no such check."""
         return None

@@ -125,8 +125,12 @@ class FramedRows(Protocol):
     """The type of ``site.table`` in a study."""
 
     @property
-    def frame(self) -> Frame:
-        """The site's model frame."""
+    def frames(self) -> Mapping[str, Frame]:
+        """The site's frame of each model, by its name."""
+
+    @property
+    def min_parties(self) -> int:
+        """The fewest sites with rows that secure aggregation needs; 0 without it."""
 
 
 def model_frame(

@@ -32,11 +32,12 @@ from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.consent.rules import withholds_curves
 from fedjob_workloads._studies.design.outcome import outcome_of
-from fedjob_workloads._studies.drafting.declarations import factor_keys
+from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys
 from fedjob_workloads._studies.drafting.document import formula_document
 
 
@@ -49,18 +50,30 @@ def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDr
     study = StudyParameters.model_validate(job.spec.strategy.parameters)
 
     comparison = CatalogueComparison(job, source.offers)
-    selection = study.selection()
-    named_in_study = selection.read | selection.grouping
+    named_in_study = frozenset(key for each in study.selections().values() for key in each.read | each.grouping)
     notes += ignore_partial_columns(document["spec"], comparison, named=named_in_study)  # which only some sites have
 
     comparison = CatalogueComparison(check_document(document), source.offers)
     comparison.check_columns()
-    notes += _outcome_notes(study, comparison)
+    notes += _plan_notes(study, comparison)
     if is_secure(job.spec):
         notes += set_secure_weighting(document["spec"], comparison)
         notes += declare_columns(document["spec"], _declarations(study, comparison))
     draft = finished_draft(document, source.offers, notes)
     return replace(draft, warnings=(*draft.warnings, *_curve_warnings(study, comparison)))
+
+
+def _plan_notes(study: StudyParameters, comparison: CatalogueComparison) -> list[str]:
+    """Return the notes on each model's outcome, without repeating those of an earlier model."""
+    notes: dict[str, str] = {}
+    for name, model in study.plan.items():
+        try:
+            lines = _outcome_notes(model, comparison)
+        except FormulaError as error:
+            raise DataError(in_model(name, str(error))) from None
+        for line in lines:
+            notes.setdefault(line, in_model(name, line))
+    return list(notes.values())
 
 
 def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> list[str]:
@@ -82,10 +95,7 @@ def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> l
     levels = tuple(values) if is_factor else None
     # Among numbers, only 0, 1 and 2 can code an event.
     codes = list(values) if set(values) <= {"0", "1", "2"} else ["other"]
-    try:
-        outcome = outcome_of(selection, levels, codes)
-    except FormulaError as error:
-        raise DataError(str(error)) from None
+    outcome = outcome_of(selection, levels, codes)
     events = shortened([values[level] for level in outcome.events], 8)
     if not events:
         return []
@@ -98,9 +108,9 @@ def _declarations(study: StudyParameters, comparison: CatalogueComparison) -> It
     config = comparison.config
     columns = comparison.columns
     columns_of_dot = used_columns(config, columns) - listed_keys(config, *OUTCOME)  # as in y ~ .
-    selection = study.selection(columns_of_dot)
-    factors = factor_keys(selection, config, columns)
-    for key in in_order(selection.surveyed & columns.keys()):
+    selections = study.selections(columns_of_dot).values()
+    factors = factor_keys(selections, config, columns)
+    for key in in_order(surveyed_keys(selections) & columns.keys()):
         column = columns[key]
         if not is_usable(column):
             continue
@@ -113,7 +123,10 @@ def _declarations(study: StudyParameters, comparison: CatalogueComparison) -> It
 
 
 def _curve_warnings(study: StudyParameters, comparison: CatalogueComparison) -> list[str]:
-    sites = [site for site, offer in comparison.offers.items() if withholds_curves(study, offer)]
+    models = study.plan.values()
+    sites = [
+        site for site, offer in comparison.offers.items() if any(withholds_curves(model, offer) for model in models)
+    ]
     if not sites:
         return []
     problem = f"{shortened(sites, MAX_NAMED)}: exact event times are not allowed, so there will be no survival curves"

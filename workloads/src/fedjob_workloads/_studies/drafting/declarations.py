@@ -7,43 +7,41 @@ of those that the study's variables read.
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from fedjob._federation.column_checks import declared_categories
 from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
 from fedjob_protocol._federation.units import Columns, listed_keys
-from fedjob_protocol._formula import functions
 from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._studies.design.factors import factor_columns
 
 
-def factor_keys(selection: Selection, config: ClientConfig, columns: Columns) -> set[str]:
+def surveyed_keys(selections: Collection[Selection]) -> set[str]:
+    """Return the keys of the columns that the variables of any model read."""
+    return {key for selection in selections for key in selection.surveyed}
+
+
+def factor_keys(selections: Collection[Selection], config: ClientConfig, columns: Columns) -> set[str]:
     """Return the keys of the factors: the columns with words, and those that the job makes categorical."""
-    keys = {key for key in selection.surveyed & columns.keys() if is_textual(columns[key])}
+    keys = {key for key in surveyed_keys(selections) & columns.keys() if is_textual(columns[key])}
     keys |= listed_keys(config, "categorical")
-    keys |= selection.categorical
-    keys |= _relabelled_keys(selection)
+    for selection in selections:
+        keys |= selection.categorical | (factor_columns(selection) - selection.plain)
     reference_levels = config.data.parameters.get("reference")
     if isinstance(reference_levels, dict):
         keys |= {name_key(name) for name in reference_levels}
     return keys
 
 
-def _relabelled_keys(selection: Selection) -> set[str]:
-    """Return the columns in terms such as ``factor(x, levels = c(1, 2))``, which sites also read as categories."""
-    calls = [node for node in selection.parameters.formula.walk() if node.is_call(*functions.FACTORS)]
-    keys = (functions.source_column(functions.bound(call)["x"]) for call in calls)
-    return {key for key in keys if key and key not in selection.plain}
-
-
 def missing_declarations(study: StudyParameters, config: ClientConfig, columns: Columns) -> Iterator[str]:
     """Yield the entries that a job's ``privacy.columns`` lacks, as they would be written there."""
     declared = declared_categories(config)
-    selection = study.selection(declared)  # the dot of y ~ . stands for the declared columns
-    factors = factor_keys(selection, config, columns)
-    for key in sorted(selection.surveyed & columns.keys()):
+    selections = study.selections(declared).values()  # the dot of y ~ . stands for the declared columns
+    factors = factor_keys(selections, config, columns)
+    for key in sorted(surveyed_keys(selections) & columns.keys()):
         column = columns[key]
         if not is_usable(column):
             continue

@@ -7,6 +7,8 @@ model for an outcome in ``ordered()``, and estimates for each site if the treatm
 from dataclasses import replace
 from typing import Any, Final
 
+from pydantic import ValidationError
+
 from fedjob._errors import ManifestError, UsageError
 from fedjob._manifest.document import table_document
 from fedjob._manifest.reading import check_document
@@ -35,7 +37,7 @@ def formula_document(request: TablesRequest, sites: int) -> tuple[dict[str, Any]
         parameters["model"] = ORDINAL
     can_compare_sites = sites > 1 and not client_privacy(spec)
     user_has_decided = "site_estimates" in study.model_fields_set
-    if not user_has_decided and can_compare_sites and has_single_effect(study):
+    if not user_has_decided and can_compare_sites and has_single_effect(study) and _allows_site_estimates(parameters):
         parameters["siteEstimates"] = True
         notes.append(f"siteEstimates is set, so the report also has the effect of {study.by} at each site")
     return document, notes, study
@@ -46,7 +48,9 @@ def _stated_document(request: TablesRequest) -> dict[str, Any]:
     positive = data_parameters.pop("positive", None)
     options = {**request.study, "model": request.model, "positive": positive}
     parameters = {name: value for name, value in options.items() if value is not None}
-    head = {"rounds": ROUNDS, "model": {"name": "none"}, "strategy": {"name": STUDY, "parameters": parameters}}
+    models = parameters.get("models")
+    rounds = ROUNDS * (1 + len(models)) if isinstance(models, list) else ROUNDS  # wide models may have to take turns
+    head = {"rounds": rounds, "model": {"name": "none"}, "strategy": {"name": STUDY, "parameters": parameters}}
     return table_document(replace(request, parameters=data_parameters), head=head, tail={})
 
 
@@ -61,6 +65,15 @@ def _check(spec: FederatedJobSpec) -> None:
         raise UsageError(f"{need}, but differential privacy rules them out; {remedy}")
     if problems := [*builtin_problems(spec), *table_problems(spec)]:
         raise ManifestError(problems)
+
+
+def _allows_site_estimates(parameters: dict[str, Any]) -> bool:
+    """Return false if other settings rule them out, or if further models would inherit them unasked."""
+    try:
+        study = StudyParameters.model_validate({**parameters, "siteEstimates": True})
+    except ValidationError:
+        return False
+    return not study.models
 
 
 def has_single_effect(study: StudyParameters) -> bool:

@@ -19,6 +19,7 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._tables.columns import by_column, level_rows
 from fedjob_protocol._tables.keys import name_key
@@ -39,9 +40,23 @@ def draft_study(request: TablesRequest) -> Draft:
         check_privacy(document)
         rehearsal = with_workload_errors(job, rehearsal)  # such as too few sites with rows for secure aggregation
     if census := rehearsal.census:
-        outcome_notes = _outcome_notes(study, census, rehearsal.survey)
-        notes = [_model_note(study, census), *outcome_notes, _rows_note(census), *notes]
+        notes = [*_census_notes(study, census, rehearsal.survey), *notes]
     return Draft(document, rehearsal, tuple(notes), is_private=privacy is not None)
+
+
+def _census_notes(study: StudyParameters, census: StudyResult, survey: TableSurvey) -> list[str]:
+    """Describe the main model, and each further one where it differs. The survey warns of those that cannot run."""
+
+    def notes_on(model: StudyParameters, result: StudyResult) -> list[str]:
+        return [_model_note(model, result), *_outcome_notes(model, result, survey), _rows_note(result)]
+
+    main_notes = [] if census.failure else notes_on(study, census)
+    notes = list(main_notes)
+    for further in census.models or ():
+        if further.result:
+            own_notes = notes_on(study.plan[further.name], further.result)
+            notes += [in_model(further.name, note) for note in own_notes if note not in main_notes]
+    return notes
 
 
 def _declare_columns(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
@@ -69,7 +84,7 @@ def _declare_columns(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
 
 def _model_note(study: StudyParameters, census: StudyResult) -> str:
     if study.model or census.model == COX:
-        return f"the model is {census.model}"
+        return f"the model is {study.model or census.model}"
     if census.events:
         reason = "is an event"
     elif census.model == ORDINAL:

@@ -15,7 +15,7 @@ from fedjob_protocol._survey import warnings as _warnings
 from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._survey.rules import CODINGS
 from fedjob_protocol._survey.warnings import _AS_GAP, CHECK_UNIT, RECODE, SOME_SITE
-from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, sites_by_flag
+from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, share_flag, sites_by_flag
 from fedjob_workloads._studies.survival.advice import competing_events
 
 
@@ -41,6 +41,9 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
     notes: list[str] = []
     for position, study_input in enumerate(inputs):
         warnings += _input_warnings(study_input, position, sites)
+        if where := sites.get(share_flag(position)):
+            problem = f"the subset {study_input.name} keeps a very different share of the rows than at the other sites"
+            warnings.append(f"{where}: {problem}; check the units, codes and gaps of its columns there")
         if withholding := sites.get(flag_name(position, InputFlag.WITHHELD)):
             reason = "the site has too few patients for quartiles, or its policy allows none"
             notes.append(f"{withholding}: the numbers of {_subject(study_input)} are not compared: {reason}")
@@ -91,5 +94,5 @@ def _subject(study_input: StudyInput) -> str:
             return f"column {study_input.name!r}"
         case InputKind.SUBSET_DURATION | InputKind.DURATION:
             return f"the duration {study_input.name}"
-        case InputKind.TERM | InputKind.EVENT:
+        case InputKind.TERM | InputKind.EVENT | InputKind.SUBSET:
             return study_input.name

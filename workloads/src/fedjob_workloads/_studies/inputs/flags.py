@@ -58,6 +58,17 @@ def flag_name(position: int, flag: InputFlag | tuple[int, int]) -> str:
     return f"{position}/{flag}"
 
 
+def share_flag(position: int) -> str:
+    """Return `OTHER_SHARE` for the subset of a further model, which is the input at a position."""
+    return f"{position}/{OTHER_SHARE}"
+
+
+def _subsets(outline: SiteOutline | PooledOutline) -> dict[str, KeptRows]:
+    """Return the rows of each subset that keeps any, by the name of its flag."""
+    rows = {OTHER_SHARE: outline.rows} | {share_flag(at): outline.inputs[at].rows for at in range(len(outline.inputs))}
+    return {flag: kept for flag, kept in rows.items() if kept and kept.kept}
+
+
 def flag_layout(inputs: Sequence[StudyInput]) -> list[str]:
     """Return the names of all flags."""
     names = [OTHER_SHARE]
@@ -65,12 +76,18 @@ def flag_layout(inputs: Sequence[StudyInput]) -> list[str]:
         names += [flag_name(position, flag) for flag in InputFlag]
         if study_input.kind is InputKind.SUBSET_COLUMN:
             names += [flag_name(position, coding) for coding in CODINGS]
+        if study_input.kind is InputKind.SUBSET:
+            names.append(share_flag(position))
     return names
 
 
 def flags_against_totals(site: SiteOutline, pooled: PooledOutline) -> list[str]:
     """Return the flags of a site that compares itself with all other sites together."""
-    rows = KeptRows(pooled.rows.kept - site.rows.kept, pooled.rows.offered - site.rows.offered)
+    totals = _subsets(pooled)
+    rows = {}
+    for flag, own in _subsets(site).items():
+        total = totals.get(flag, own)
+        rows[flag] = KeptRows(total.kept - own.kept, total.offered - own.offered)
     pairs = zip(pooled.inputs, site.inputs, strict=True)
     quartiles = [_of_other_sites(total.quartiles, outline.quartiles) for total, outline in pairs]
     return [*_site_flags(site, pooled, rows, quartiles)]
@@ -79,7 +96,9 @@ def flags_against_totals(site: SiteOutline, pooled: PooledOutline) -> list[str]:
 def sites_by_flag(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]) -> dict[str, list[str]]:
     """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
     pooled = pooled_outline(inputs, added(map(outline_sums, sites.values())))
-    rows = _usual_rows([site.rows for site in sites.values() if site.rows.kept])
+    subsets = [_subsets(site) for site in sites.values()]
+    flags = {flag for of_site in subsets for flag in of_site}
+    rows = {flag: _usual_rows([of_site[flag] for of_site in subsets if flag in of_site]) for flag in flags}
     by_input = zip(*(site.inputs for site in sites.values()), strict=True)
     quartiles = [_usual_quartiles(outlines) for outlines in by_input]
     flagged: dict[str, list[str]] = {}
@@ -90,7 +109,10 @@ def sites_by_flag(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]
 
 
 def _site_flags(
-    site: SiteOutline, pooled: PooledOutline, usual_rows: KeptRows, usual_quartiles: Sequence[Quartiles | None]
+    site: SiteOutline,
+    pooled: PooledOutline,
+    usual_rows: Mapping[str, KeptRows],
+    usual_quartiles: Sequence[Quartiles | None],
 ) -> Iterator[str]:
     for position, outline in enumerate(site.inputs):
         if outline.has_missing_code:
@@ -101,8 +123,7 @@ def _site_flags(
             yield flag_name(position, InputFlag.CENSORED_CODES)
     if site.is_partition:  # the parts of one file differ by design
         return
-    if _keeps_other_share(site.rows, usual_rows):
-        yield OTHER_SHARE
+    yield from (name for name, rows in _subsets(site).items() if _keeps_other_share(rows, usual_rows[name]))
     for position, outline in enumerate(site.inputs):
         for flag in _differences(outline, pooled.inputs[position], usual_quartiles[position]):
             yield flag_name(position, flag)

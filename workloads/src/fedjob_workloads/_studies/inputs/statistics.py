@@ -16,7 +16,8 @@ from typing import Any, Final, TypeAlias
 from typing_extensions import override
 
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, study_inputs
+from fedjob_protocol._schemas import withheld
+from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, plan_inputs
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._statistics.comparison import may_compare
@@ -78,8 +79,13 @@ class InputSurvey(SurveyCheck[AskedInputs]):
         inputs = []
         is_in_project = preparation.design.clearance is not None
         compared = _compared_in_all_rows(survey.sites[0].summary) if is_in_project else set()
-        for study_input, node in study_inputs(self.study.selection(surveyed), is_in_project=is_in_project).items():
-            if study_input.kind is InputKind.SUBSET_COLUMN:
+        selections = {
+            model: selection
+            for model, selection in self.study.selections(surveyed).items()
+            if not withheld.refusal_of(withheld.for_model(preparation.design.clearance, model))
+        }
+        for study_input, (node, _) in plan_inputs(selections, is_in_project=is_in_project).items():
+            if study_input.kind in (InputKind.SUBSET_COLUMN, InputKind.SUBSET):
                 is_needed = node.columns.isdisjoint(compared)
             elif study_input.kind is InputKind.TERM:
                 is_needed = node.columns.isdisjoint(far_columns)  # a column in another unit has its warning already

@@ -15,10 +15,10 @@ from typing import Final
 from pydantic import Field
 
 from fedjob_protocol._numerics.sums import from_fixed, to_fixed
-from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
 from fedjob_protocol._schemas.study_outline import LARGEST_FIGURE, VALUE_HASHES, KeptRows, Quartiles, SiteOutline
 from fedjob_protocol._tables.summary import Count
-from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message
+from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message, is_absent
 
 _HASHES_PER_SUM: Final = 8
 _BITS_PER_HASH: Final = 24
@@ -33,6 +33,7 @@ class PooledInput(Message):
     sites_with_values: Count = 0
     sites_by_value: dict[int, Count] = Field(default={}, max_length=VALUE_HASHES)
     """By the hash of a value: the number of sites at which it is common."""
+    rows: KeptRows | None = Field(default=None, exclude_if=is_absent)
 
 
 class PooledOutline(Message):
@@ -47,6 +48,8 @@ def outline_layout(inputs: Sequence[StudyInput]) -> list[str]:
     names = ["kept", "offered"]
     for position, study_input in enumerate(inputs):
         names += [f"{position}/{name}" for name in ("patients", "median", "range")]
+        if study_input.kind is InputKind.SUBSET:
+            names += [f"{position}/kept", f"{position}/offered"]
         if study_input.named_values:
             names.append(f"{position}/sites")
             names += [f"{position}/values/{block}" for block in range(VALUE_HASHES // _HASHES_PER_SUM)]
@@ -59,6 +62,9 @@ def outline_sums(site: SiteOutline) -> dict[str, int]:
     if site.rows.kept:  # a site that keeps none gets its own warning in round 1
         sums.update(kept=site.rows.kept, offered=site.rows.offered)
     for position, outline in enumerate(site.inputs):
+        if outline.rows:
+            sums[f"{position}/kept"] = outline.rows.kept
+            sums[f"{position}/offered"] = outline.rows.offered
         if quartiles := outline.quartiles:
             sums[f"{position}/patients"] = quartiles.patients
             sums[f"{position}/median"] = quartiles.patients * to_fixed(quartiles.median)
@@ -101,7 +107,9 @@ def _pooled_input(study_input: StudyInput, position: int, sums: Counter[str]) ->
         from_fixed(sums[f"{position}/median"]),
         from_fixed(sums[f"{position}/range"]),
     )
+    rows = KeptRows(_clamped_count(sums[f"{position}/kept"]), _clamped_count(sums[f"{position}/offered"]))
     return PooledInput(
+        rows=rows if rows.kept else None,
         input=study_input,
         quartiles=quartiles,
         sites_with_values=_clamped_count(sums[f"{position}/sites"]),

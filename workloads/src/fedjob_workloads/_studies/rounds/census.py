@@ -27,7 +27,7 @@ from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.clearance import Clearance
-from fedjob_protocol._tables.keys import key_among
+from fedjob_protocol._tables.keys import is_number, key_among
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.algorithms import Sum
@@ -40,7 +40,18 @@ from fedjob_workloads._studies.rounds.task import Memory
 class Census:
     """The sums of round 1. Unlike later tasks, it also hears the sites that have no row left."""
 
-    def __init__(self, selection: Selection, preparation: Preparation) -> None:
+    def __init__(
+        self,
+        selection: Selection,
+        preparation: Preparation,
+        *,
+        client_slots: int = 0,
+        factors_of_others: frozenset[str] = frozenset(),
+    ) -> None:
+        self._client_slots = client_slots
+        """The number of clients in a plan, where an answer's weight counts the rows of all models; otherwise 0."""
+        self._factors_of_others = factors_of_others
+        """The columns that have levels in the survey, even if they have numbers, for the sake of other models."""
         self.selection = selection
         self.clearance = preparation.design.clearance
         self._surveyed = {feature.key: feature.levels for feature in preparation.features}
@@ -55,6 +66,8 @@ class Census:
             levels = functions.levels(node, self._surveyed.get)
             if levels is None:
                 continue
+            if self._may_have_numbers(node) and all(level == OTHER or is_number(level) for level in levels):
+                levels = tuple(level for level in levels if level != OTHER)
             has_unnamed_levels = OTHER in levels  # the survey joins the values that are too rare to be named
             if not has_unnamed_levels:
                 candidates[node] = levels
@@ -62,6 +75,17 @@ class Census:
                 remedy = "list all its values, as in factor(x, levels = c(…)), or join them with recode"
                 raise FormulaError(f"{node.text} has values that are too rare at every site to be named; {remedy}")
         return candidates
+
+    def _may_have_numbers(self, node: Node) -> bool:
+        """Return whether a variable's levels count only if the sites read it as a category."""
+        return functions.source_column(node) in self._factors_of_others
+
+    def _counts(self, frame: Frame, node: Node, levels: Levels) -> Any:
+        values = frame.values[node.key]
+        has_numbers = values.kind == "Number" and all(map(is_number, levels))
+        if has_numbers and self._may_have_numbers(node):
+            return np.zeros(len(levels))
+        return _level_counts(frame, node, levels)
 
     @cached_property
     def words(self) -> list[tuple[Node, str]]:
@@ -91,6 +115,8 @@ class Census:
         if self.clearance:
             sums["powers"] = Sum(2, about="the sum of a numeric outcome, and of its squares")
             sums["present"] = Sum(self._presence_slots, about="whether the site has any analysed row")
+        if self._client_slots:
+            sums["by_client"] = Sum(self._client_slots, about="the number of analysed rows, under the site's name")
         return sums
 
     @property
@@ -110,7 +136,7 @@ class Census:
         if empty := [node.text for node in self.selection.required if node.key not in required_here]:
             raise FormulaError(f"{empty[0]} is empty at some site, so the dot cannot stand for it; list the terms")
         variables = [frame.values[node.key] for node in self.selection.variables]
-        counts = (_level_counts(frame, node, levels) for node, levels in self.candidates.items())
+        counts = (self._counts(frame, node, levels) for node, levels in self.candidates.items())
         kinds = []
         for values in variables:
             is_factor = values.kind in ("Category", "Logical")
@@ -136,6 +162,8 @@ class Census:
             present = np.zeros(self._presence_slots)
             present[frame.client if len(present) > 1 else 0] = bool(len(frame))
             sums["present"] = present
+        if self._client_slots:
+            sums["by_client"] = len(frame) * (np.arange(self._client_slots) == frame.client)
         return sums
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
@@ -147,6 +175,8 @@ class Census:
             if not count:
                 raise FormulaError(f"the subset names the site {name!r}, which the job does not have; correct it")
         flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
+        if self._client_slots:
+            weights = {client: int(totals["by_client"][client]) for client in weights}
         with_rows = [client for client, rows in weights.items() if rows]
         memory = {**totals, **flags, "clients": sorted(weights), "sites": sorted(with_rows)}
         if self.clearance:  # every weight is 1
@@ -163,6 +193,8 @@ class Census:
         level_rows = {}
         for node, levels in self.candidates.items():
             rows = dict(zip(levels, islice(counts, len(levels)), strict=False))
+            if self._may_have_numbers(node) and not any(rows.values()):
+                continue
             level_rows[node.key] = _occurring(node, rows)
         return level_rows
 

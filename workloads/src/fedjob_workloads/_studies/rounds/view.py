@@ -33,7 +33,9 @@ DESIGN: Final = "design"
 class View:
     """A view of a study's state, which aggregator and sites derive alike. Any use may raise `FormulaError`."""
 
-    def __init__(self, census: Census, memories: Mapping[str, Memory]) -> None:
+    def __init__(self, census: Census, memories: Mapping[str, Memory], room: float = 1.0) -> None:
+        self.room = room
+        """The share of their usual points that curves may keep. It is below 1 if a plan's results are too large."""
         self.census = census
         self.selection = census.selection
         self.parameters = self.selection.parameters

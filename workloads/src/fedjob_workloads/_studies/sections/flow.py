@@ -33,10 +33,10 @@ class FlowSection(Section):
 
     @override
     def tasks(self) -> Mapping[str, Task]:
-        if not self._flow.eligible:
+        if not self.flow.eligible:
             # A misspelt word, as in arm == "plcebo", is the likely cause and the more helpful message.
             raise FormulaError(next(self._unknown_words(), "no row of any site is in the subset; correct it"))
-        if not self.view.rows and not self._flow.missing:  # a project has withheld the cause
+        if not self.view.rows and not self.flow.missing:  # a project has withheld the cause
             raise FormulaError("no complete row is in the subset; use fewer columns, or a wider subset")
         if not self.view.rows:
             variable = self._most_missing
@@ -47,7 +47,7 @@ class FlowSection(Section):
     def results(self) -> Mapping[str, Any]:
         outcome = self.view.outcome
         return {
-            "flow": self._flow,
+            "flow": self.flow,
             "model": outcome.model,
             "outcome": Factor(outcome.variable).part,
             "events": outcome.events,
@@ -57,7 +57,7 @@ class FlowSection(Section):
     @override
     def warnings(self) -> Iterator[str]:
         view = self.view
-        flow = self._flow
+        flow = self.flow
         yield from self._unknown_words()
         yield from self._event_warnings()
         yield from survival_warnings(view)
@@ -74,7 +74,7 @@ class FlowSection(Section):
 
     @override
     def notes(self) -> Iterator[str]:
-        flow = self._flow
+        flow = self.flow
         if flow.joins_exclusions:
             yield f"rows outside the subset and rows with gaps are counted together, since {withheld.CAUSE}"
         elif flow.uncounted:
@@ -95,7 +95,8 @@ class FlowSection(Section):
                 yield f"{node.text} is subtracted, but rows with a gap in it are left out, as in R; {remedy}"
 
     @property
-    def _flow(self) -> Flow:
+    def flow(self) -> Flow:
+        """The numbers of rows, also of a model that has none left."""
         offered, eligible, analysed = map(int, self.view.counts["rows"])
         missing_counts, _ = self.view.counts["gaps"]
         missing_rows = zip(self.view.selection.required, missing_counts, strict=True)
@@ -109,12 +110,13 @@ class FlowSection(Section):
             joins_exclusions=withholds_eligible(view.selection, view.clearance),
             uncounted=tuple(label((node,)) for node in withheld_gaps(view.selection, view.clearance)) or None,
             sites=view.site_count if view.clearance else None,
+            by_client=tuple(map(int, view.counts.get("by_client", ()))) or None,
         )
 
     @property
     def _most_missing(self) -> str:
         """The name of the variable that is missing in the most rows."""
-        missing = self._flow.missing
+        missing = self.flow.missing
         return max(missing, key=lambda name: missing[name])
 
     def _event_warnings(self) -> Iterator[str]:

@@ -13,7 +13,7 @@ In a project, all rows count as analysed and none is counted, so that an outline
 
 import logging
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import numpy as np
@@ -23,8 +23,9 @@ from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, study_inputs
+from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, plan_inputs
 from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
+from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import MIN_CELL
@@ -33,6 +34,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.totals import mean_quartiles
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
+from fedjob_workloads._studies.site.surveyed_rows import in_any
 
 MOST_VALUES: Final = 30
 """The limit on common values to compare. With more, some differ between sites by chance, and hashes coincide."""
@@ -44,36 +46,43 @@ ROUNDING_STEPS: Final = 8
 _log = logging.getLogger(__name__)
 
 
-def site_outline(frame: Frame, inputs: Sequence[StudyInput], limits: Disclosure, *, is_partition: bool) -> SiteOutline:
+def site_outline(
+    frames: Mapping[str, Frame], inputs: Sequence[StudyInput], limits: Disclosure, *, is_partition: bool
+) -> SiteOutline:
     """Describe the inputs that the server asks for. One that the site's own copy of the study lacks stays blank."""
-    outliner = _Outliner(frame, limits)
+    frame = frames[MAIN]
+    selections = {model: each.selection for model, each in frames.items()}
     asked = set(inputs)
     outlines = {}
     is_in_project = frame.consent.clearance is not None
-    for study_input, expression in study_inputs(frame.selection, is_in_project=is_in_project).items():
+    for study_input, (expression, models) in plan_inputs(selections, is_in_project=is_in_project).items():
         if study_input in asked:
+            outliner = _Outliner([frames[model] for model in models], limits)
             outlines[study_input] = outliner.outline(study_input, expression)
     return SiteOutline(
         rows=KeptRows(kept=0, offered=0) if is_in_project else KeptRows(kept=frame.eligible, offered=frame.offered),
-        analysed=1 if is_in_project else len(frame),
+        analysed=1 if is_in_project else int(in_any(frames.values()).sum()),
         is_partition=is_partition,
         inputs=tuple(outlines.get(study_input, InputOutline()) for study_input in inputs),
     )
 
 
 class _Outliner:
-    """Describes the inputs of one study. Its arrays have an entry for each offered row."""
+    """Describes an input that some models share. Its arrays have an entry for each offered row."""
 
-    def __init__(self, frame: Frame, limits: Disclosure) -> None:
+    def __init__(self, frames: Sequence[Frame], limits: Disclosure) -> None:
+        frame = frames[0]
         self._frame = frame
         self._limits = limits
         self._min_common = max(limits.min_cell, MIN_CELL)
         """The number of patients from which a value is common."""
         self._patients = frame.offered_patients
-        self._is_analysed = np.full(frame.offered, frame.consent.clearance is not None)
-        self._is_analysed[frame.rows] = True
+        self._is_analysed = in_any(frames) | (frame.consent.clearance is not None)
 
     def outline(self, study_input: StudyInput, node: Node) -> InputOutline:
+        if study_input.kind is InputKind.SUBSET:
+            rows = KeptRows(kept=self._frame.eligible, offered=self._frame.offered)
+            return InputOutline(rows=rows if rows.kept else None)
         if study_input.kind is InputKind.EVENT:
             return InputOutline(censors_several_codes=self._censors_several_codes(node))
         columns = self._frame.columns
@@ -86,6 +95,8 @@ class _Outliner:
             return InputOutline(has_placeholder_date=self._may_flag(node, is_placeholder_date(values.data)))
         if study_input.kind is InputKind.SUBSET_COLUMN:
             return self._of_subset_column(node, values, study_input.named_values)
+        if values.kind == "Category":  # such as ifelse() of two columns of words, which the survey compares
+            return InputOutline()
         if study_input.kind is InputKind.SUBSET_DURATION:
             return self._of_numbers(values.data)
         return self._of_numbers(np.where(self._is_analysed, values.data, np.nan))

@@ -7,7 +7,7 @@ The *offer* is what a site's policy allows for this table, and the *limits* are 
 client that the job starts itself has no policy, and so no offer.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 
 from pydantic import ValidationError
@@ -21,7 +21,7 @@ from fedjob_client._tables.rows import PreparedRows, smallest_group
 from fedjob_client._tables.source import TableJob, TableSource
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import SettingsError
-from fedjob_protocol._privacy.settings import DeclaredColumn
+from fedjob_protocol._privacy.settings import DeclaredColumn, secure_aggregation
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol._tables.preparation import Preparation
@@ -33,7 +33,8 @@ from fedjob_workloads._studies.site.table import StudyTable
 class StudyRows(PreparedRows):
     """The object that the algorithm of a study sees as ``site.table``."""
 
-    frame: Frame
+    frames: Mapping[str, Frame]
+    min_parties: int
 
 
 class StudySource(TableSource):
@@ -82,7 +83,9 @@ class StudySource(TableSource):
     @override
     def algorithm_view(self, rows: Rows, preparation: Preparation, dataset: Dataset | None) -> StudyRows:
         view = StudyRows(rows, preparation, dataset, self.family)
-        view.frame = self.site.frame
+        view.frames = self.site.frames
+        secure = secure_aggregation(self.config.privacy)
+        view.min_parties = secure.min_parties if secure else 0
         return view
 
     @override

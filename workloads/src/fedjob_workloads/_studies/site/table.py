@@ -4,12 +4,16 @@ The client builds one `StudyTable` when it loads a study. A `Selection` lists th
 *frame* holds its variables in the complete rows of its subset. The table is narrowed to these columns and rows before
 the survey. Otherwise, the difference between the sums of survey and model would show the incomplete rows.
 
+Each model of a *plan* has its own frame, from one reading of the file. The survey then covers each column in the rows
+of the models that use it.
+
 The *survey* pools the sites' summaries of their columns before round 1. A column's *key* is its normalised name, and it
 is *declared* if ``privacy.columns`` lists it. The *dot* in ``ill ~ .`` stands for all other columns. The *offer* is
 what a site's policy allows for this table, and ``by`` is the column whose groups Table 1 compares.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -32,22 +36,29 @@ from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.reading.settings import column_keys, reference_levels
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import Array
-from fedjob_client.errors import ColumnError, SettingsError
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.tree import FormulaError
+from fedjob_client.errors import ColumnError, RefusedError, SettingsError
+from fedjob_protocol._formula import sites
+from fedjob_protocol._formula.terms import distinct
+from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._formula.tree import column as column_node
 from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._privacy.settings import DeclaredColumn
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_plan import MAIN, in_model
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
-from fedjob_workloads._studies.design.model_frame import Consent, Family, model_frame
+from fedjob_workloads._studies.design.evaluation import site_column
+from fedjob_workloads._studies.design.factors import factor_columns, factors_of_others
+from fedjob_workloads._studies.design.model_frame import Consent, Family, Frame, model_frame
 from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outline import site_outline
+from fedjob_workloads._studies.site.surveyed_rows import only_in, rows_of_survey, surveyed_rows
 
 Screen: TypeAlias = Callable[[Table, Selection, Mapping[str, Values], Array | None], None]
 """A strict site's check of a study, given the columns that it reads and the patient of each row."""
@@ -64,41 +75,92 @@ class StudyTable(SiteTable):
         shared: SharedData | None,
         screen: Screen | None = None,
     ) -> None:
-        self._study = study
+        self.study = study
+        self._named = study.selections()
+        """The selection of each model, without the columns behind a dot."""
+        self._client = config
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
         super().__init__(config.data, config.model.name, declared, shared)
         table = self.train.table
-        offered_rows = self._offered_rows()
-        patients = patients_of(table.patients, offered_rows)
+        self._check_derived_names(table)
+        self.offered_rows = self._offered_rows()
         unusable_keys = _unusable_keys(table, declared or Wanted())
-
-        try:
-            selection = study.selection(table.columns.keys() - unusable_keys)
-            columns = {key: column_values(table, key, offered_rows) for key in sorted(selection.read)}
-            groups = {key: group_codes(table, key, offered_rows) for key in sorted(selection.grouping)}
-            if screen:  # first, since an error of the frame could answer a guess at a value
-                screen(table, selection, columns, patients)
-            frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
-        except FormulaError as error:
-            raise ColumnError(str(error)) from None
-        row_limit = config.data.max_train_samples or table.rows
-        is_partial = self.holds_out or row_limit < table.rows
-        self.frame = replace(frame, is_partial=is_partial, offered_patients=patients)
+        common_factors = self._common_factors(declared or Wanted())
+        self._own_factors = {name: keys - common_factors for name, keys in self._factors(declared or Wanted()).items()}
+        """For each model: the categories that were read as numbers, for the sake of another model."""
+        self.frames = self._frames(table.columns.keys() - unusable_keys, consent, screen)
+        """The frame of each model by its name, but for those that a project's sites have refused."""
+        self.frame = self.frames[MAIN]
+        selections = [frame.selection for frame in self.frames.values()]
+        self.surveyed_rows = surveyed_rows(self.frames.values())
 
         forbids_small_groups = consent.min_cell > 1
         if forbids_small_groups:  # a small group in a column that only Table 1 reads is withheld, and not refused
-            self.only_described = _only_described(selection)
-        self.design = self._design_for(selection)
-        self.features = list(_surveyed_columns(table, selection))
+            in_further_models = (selection.read for selection in selections[1:])
+            self.only_described = _only_described(self.frame.selection).difference(*in_further_models)
+        self.design = self._surveyed_design()
+        factors = _union(selection.categorical for selection in selections)
+        factors |= _union(self._own_factors.values())
+        self.features = list(self._surveyed_columns(factors))
         if declared and config.privacy:
             self.features = [column for column in self.features if column.key not in unusable_keys]
-            _check_declared(self.features, selection, declared)
-            # These columns enter the model as they are, so their numbers get a single slope.
-            slope_keys = selection.plain - selection.categorical - self._stated_factors
+            _check_declared(self.features, declared)
+            # These columns enter a model as they are, so their numbers get a single slope.
+            slope_keys = _union(selection.plain for selection in selections) - self._meant_factors()
             _check_slopes(config.privacy.columns or (), slope_keys)
         surveyed = {column.key: column for column in self.features}
         table = replace(table, columns={**table.columns, **surveyed})
-        self.train = replace(self.train, table=table, numbers=offered_rows[frame.rows])
+        rows = rows_of_survey(self.frames.values(), is_plan=bool(study.models))
+        self.train = replace(self.train, table=table, numbers=self.offered_rows[rows])
+
+    def _check_derived_names(self, table: Table) -> None:
+        for derived in self.study.derived:
+            key = name_key(derived.alias)
+            if key in table.keys and self.offers(key):
+                raise ColumnError(f"derived: the table already has a column {derived.alias!r}; choose another name")
+
+    def _frames(self, dot_keys: Collection[str], consent: Consent, screen: Screen | None) -> dict[str, Frame]:
+        table = self.train.table
+        patients = patients_of(table.patients, self.offered_rows)
+        is_partial = self.holds_out or (self.config.max_train_samples or table.rows) < table.rows
+
+        @cache  # the models share these arrays
+        def values_of(key: str, *, is_factor: bool) -> Values:
+            values = column_values(table, key, self.offered_rows)
+            return values.as_category(column_node(key)) if is_factor and values.kind == "Number" else values
+
+        frames = {}
+        for name, model in self.study.plan.items():
+            clearance = withheld.for_model(consent.clearance, name)
+            if withheld.refusal_of(clearance):
+                continue
+            factors = self._own_factors[name]
+            with _naming(name):
+                selection = model.selection(dot_keys)
+                columns = {key: values_of(key, is_factor=key in factors) for key in sorted(selection.read)}
+                if model.subset and sites.names_sites(model.subset):
+                    columns |= site_column(_site_name(self._client, model.subset), len(self.offered_rows))
+                groups = {key: group_codes(table, key, self.offered_rows) for key in sorted(selection.grouping)}
+                if screen:  # first, since an error of the frame could answer a guess at a value
+                    screen(table, selection, columns, patients)
+                own_consent = replace(consent, clearance=clearance)
+                frame = model_frame(
+                    selection, columns, groups, client=self._client.index, consent=own_consent, family=_family
+                )
+            frames[name] = replace(frame, is_partial=is_partial, offered_patients=patients)
+        return frames
+
+    def _surveyed_columns(self, factors: Collection[str]) -> Iterator[Column]:
+        """Yield the columns in use, and those that the dot leaves out, so that the survey names them."""
+        named_keys = _union(named.read | named.grouping for named in self._named.values())
+        for key, column in self.train.table.columns.items():
+            is_empty_and_unused = column.kind is Kind.EMPTY and key not in self.surveyed_rows
+            if column.kind in UNUSABLE or is_empty_and_unused:
+                if key not in named_keys:
+                    yield column
+            elif key in self.surveyed_rows:
+                coded = _with_levels(column) if key in factors else column
+                yield only_in(coded, self.offered_rows[self.surveyed_rows[key]]) if self.study.models else coded
 
     @property
     @override
@@ -112,7 +174,7 @@ class StudyTable(SiteTable):
 
     @override
     def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:
-        return site_outline(self.frame, inputs, limits, is_partition=self.config.partition is not None)
+        return site_outline(self.frames, inputs, limits, is_partition=self.config.partition is not None)
 
     @override
     def _checked_settings(self, settings: TableParameters) -> TableParameters:
@@ -137,40 +199,55 @@ class StudyTable(SiteTable):
 
     def _wanted_columns(self, declared: Wanted) -> Wanted:
         """Return the columns to read and their kinds, given those in ``privacy.columns``."""
-        named = self._study.selection()
+        read = _union(named.read for named in self._named.values())
         declared_keys = declared.categorical | declared.numeric
-        if not self._study.has_dot:
-            only = named.read
+        if not any(model.has_dot for model in self.study.plan.values()):
+            only = read
         elif declared_keys:
-            only = named.read | declared_keys
+            only = read | declared_keys
         else:
             only = None  # all columns
-        categorical = self._categorical_keys(named, declared)
+        categorical = self._common_factors(declared)
         numeric = column_keys(self.settings.numeric) | declared.numeric
         return Wanted(
-            expected=frozenset(key for key in named.read if not key.isdecimal()),
+            expected=frozenset(key for key in read if not key.isdecimal()),
             ignored=column_keys(self.settings.ignore),
             only=only,
             categorical=categorical,
             numeric=numeric - categorical,
-            dates=named.read,
-            groups=named.grouping,
+            dates=read,
+            groups=_union(named.grouping for named in self._named.values()),
         )
 
-    def _categorical_keys(self, named: Selection, declared: Wanted) -> frozenset[str]:
-        """Return the columns that are read as categories, even if they have only numbers."""
-        factor_calls = [node for node in self._study.formula.walk() if node.is_call(*functions.FACTORS)]
-        factor_columns = [functions.source_column(functions.bound(call)["x"]) for call in factor_calls]
-        factors = named.categorical.union(filter(None, factor_columns))
-        # In "ill ~ dose" with `by: dose`, the model must still get a slope, although Table 1 needs the levels. So such
-        # a column is not forced to be a category. With a dot, every column but the outcome may be such a term.
-        if self._study.has_dot:
-            only_in_outcome = named.formula.outcome.columns - named.plain
-            also_plain_terms = factors - only_in_outcome
-        else:
-            also_plain_terms = factors & named.plain
-        only_factors = (factors | declared.categorical) - also_plain_terms
-        return self._stated_factors | only_factors
+    def _factors(self, declared: Wanted) -> dict[str, frozenset[str]]:
+        """Return, for each model, the columns that it reads as categories, even if they have only numbers."""
+        by_model = {}
+        for name, of_others in factors_of_others(self._named).items():
+            named = self._named[name]
+            factors = factor_columns(named)
+            # In "ill ~ dose" with `by: dose`, the model must get a slope, although Table 1 needs the levels. So such a
+            # column is not forced to be a category. With a dot, every column but the outcome may be such a term.
+            if named.parameters.has_dot:
+                only_in_outcome = named.formula.outcome.columns - named.plain
+                also_plain_terms = factors - only_in_outcome
+            else:
+                also_plain_terms = factors & named.plain
+            only_factors = (factors | declared.categorical) - also_plain_terms - of_others
+            by_model[name] = self._stated_factors | only_factors
+        return by_model
+
+    def _common_factors(self, declared: Wanted) -> frozenset[str]:
+        """Return the columns that are categories in every model that reads them."""
+        factors = self._factors(declared)
+        common = _union(factors.values())
+        for name, named in self._named.items():
+            read = common if named.parameters.has_dot else named.read
+            common -= read - factors[name]
+        return common
+
+    def _meant_factors(self) -> frozenset[str]:
+        """Return the columns whose categories the study needs, whether or not ``privacy.columns`` lists them."""
+        return _union([*self._factors(Wanted()).values(), *(named.categorical for named in self._named.values())])
 
     @property
     def _stated_factors(self) -> frozenset[str]:
@@ -182,10 +259,15 @@ class StudyTable(SiteTable):
 
     def _offered_rows(self) -> Array:
         """Return this client's rows. If clients share a file, each cluster goes to the one that has its first row."""
-        cluster = self._study.selection().formula.cluster
+        clusters = distinct(named.formula.cluster for named in self._named.values())
         shares_file = self.config.partition is not None
-        if not shares_file or cluster is None or not cluster.columns:
+        if not shares_file or not clusters:
             return self.train.numbers
+        if len(clusters) > 1:
+            raise SettingsError(
+                "one file cannot be divided by the different clusters of two models; use a file for each site"
+            )
+        (cluster,) = clusters
         table = self.train.table
         undivided, _, _ = self._rows_of_all_clients(table)
         all_rows = undivided.numbers
@@ -194,14 +276,39 @@ class StudyTable(SiteTable):
         is_cluster_here = np.isin(all_rows[first_positions], self.train.numbers)
         return np.asarray(all_rows[is_cluster_here[cluster_of_row]])
 
-    def _design_for(self, selection: Selection) -> Design:
+    def _surveyed_design(self) -> Design:
         """Drop the reference levels of unused columns, which a policy sets for all its jobs.
 
         That of a column which the file lacks stays, so that the survey refuses it.
         """
-        unused_keys = set(filter(self.offers, self.train.table.keys)) - selection.surveyed
+        unused_keys = set(filter(self.offers, self.train.table.keys)) - self.surveyed_rows.keys()
         reference = {key: level for key, level in self.design.reference.items() if key not in unused_keys}
-        return self.design.model_copy(update={"reference": reference})
+        return self.design.model_copy(update={"reference": reference, "has_several_samples": bool(self.study.models)})
+
+
+@contextmanager
+def _naming(model: str) -> Iterator[None]:
+    """Name a further model in its errors."""
+    try:
+        yield
+    except FormulaError as error:
+        raise ColumnError(in_model(model, str(error))) from None
+    except ColumnError as error:
+        raise ColumnError(in_model(model, str(error)), in_model(model, error.public)) from None
+    except RefusedError as error:  # its message must begin with the rule
+        if model == MAIN:
+            raise
+        raise RefusedError(f"{error} (in model {model!r})") from None
+
+
+def _site_name(config: ClientConfig, subset: Node) -> str:
+    """Return the value of ``.site``. A client without a name of its own goes by that of its group."""
+    is_numbered = config.name == f"{config.group}-{config.index}"
+    return config.group if is_numbered and config.name not in sites.named_sites(subset) else config.name
+
+
+def _union(key_sets: Iterable[frozenset[str]]) -> frozenset[str]:
+    return frozenset[str]().union(*key_sets)
 
 
 @cache
@@ -250,18 +357,7 @@ def _only_described(selection: Selection) -> frozenset[str]:
     for node in (*selection.required, *selection.formula.variables, selection.by, selection.parameters.subset):
         if node is not None:
             analysed_keys |= node.columns
-    return column_keys(selection.parameters.describe) - analysed_keys
-
-
-def _surveyed_columns(table: Table, selection: Selection) -> Iterator[Column]:
-    """Yield the columns in use, and those that the dot leaves out, so that the survey names them."""
-    for key, column in table.columns.items():
-        is_empty_and_unused = column.kind is Kind.EMPTY and key not in selection.surveyed
-        if column.kind in UNUSABLE or is_empty_and_unused:
-            if key not in selection.read | selection.grouping:
-                yield column
-        elif key in selection.surveyed:
-            yield _with_levels(column) if key in selection.categorical else column
+    return _union(node.columns for node in selection.described) - analysed_keys
 
 
 def _with_levels(column: Column) -> Column:
@@ -286,13 +382,13 @@ def _check_slopes(declared: Iterable[DeclaredColumn], slope_keys: Collection[str
             raise ColumnError(f"{problem}; write factor() of it, or remove the categories")
 
 
-def _check_declared(features: Collection[Column], selection: Selection, declared: Wanted) -> None:
+def _check_declared(features: Collection[Column], declared: Wanted) -> None:
     """Raise `ColumnError` if ``privacy.columns`` lacks a column of the study, or its categories."""
     for column in features:
         if column.key in declared.categorical:
             continue
         problem = f"the study uses column {column.key!r}"
-        if column.key in selection.categorical or column.kind is Kind.CATEGORY:
+        if column.kind is Kind.CATEGORY:
             raise ColumnError(f"{problem}; list it with its categories in privacy.columns")
         if column.key not in declared.numeric:
             raise ColumnError(f"{problem}; list it in privacy.columns")

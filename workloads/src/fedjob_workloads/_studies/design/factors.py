@@ -1,0 +1,26 @@
+"""Find the columns that a model takes as *factors*, that is, as categories even if they have numbers.
+
+A plan has one survey of the sites' columns. If one model has ``factor(dose)`` and another ``dose``, the survey lists
+the levels of that column, and the second model must still take it as a number.
+"""
+
+from collections.abc import Mapping
+
+from fedjob_protocol._formula import functions
+from fedjob_protocol._schemas.study_parameters import Selection
+
+
+def factor_columns(selection: Selection) -> frozenset[str]:
+    """Return the columns whose levels a model needs, or which it relabels, as in ``factor(x, labels = …)``."""
+    parameters = selection.parameters
+    trees = filter(None, (parameters.formula, parameters.propensity, *selection.variables))
+    calls = [node for tree in trees for node in tree.walk() if node.is_call(*functions.FACTORS)]
+    keys = [functions.source_column(functions.bound(call)["x"]) for call in calls]
+    return selection.categorical.union(filter(None, keys))
+
+
+def factors_of_others(selections: Mapping[str, Selection]) -> dict[str, frozenset[str]]:
+    """Return, for each model, the columns that only other models take as factors."""
+    own = {name: factor_columns(selection) for name, selection in selections.items()}
+    of_any = frozenset[str]().union(*own.values())
+    return {name: of_any - keys for name, keys in own.items()}

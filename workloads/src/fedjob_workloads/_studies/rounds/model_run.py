@@ -1,0 +1,84 @@
+"""One model of a study in one round: its open tasks, its next memories, and its result.
+
+A *task* is a computation from sums, whose *memory* lasts between rounds. The first is the *census* of rows and levels.
+After it, each *section* of the results lists its own. A model knows nothing of the others in its plan.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.rounds.census import Census
+from fedjob_workloads._studies.rounds.task import Memory, Task
+from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
+
+MODEL_ERRORS: Final = (AlgorithmError, FormulaError, np.linalg.LinAlgError)
+"""The errors with which one model ends. A site's refusal is none of them."""
+
+
+class OpenTask(NamedTuple):
+    """A task that takes a step in the current round."""
+
+    name: str
+    task: Task | Census
+    memory: Memory
+    sums: Mapping[str, Sum]
+
+    @property
+    def size(self) -> int:
+        """The number of values that a site sends for it."""
+        return sum(math.prod(np.atleast_1d(channel.shape).tolist()) for channel in self.sums.values())
+
+    def contribute(self, frame: Frame) -> Memory:
+        """Return a site's part of each sum."""
+        if isinstance(self.task, Census):
+            return self.task.contribute(frame)
+        if not len(frame):
+            return {name: np.zeros(channel.shape) for name, channel in self.sums.items()}
+        return self.task.contribute(self.memory, frame)
+
+    def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
+        """Return the next memory; ``weights`` are the rows of each client."""
+        if isinstance(self.task, Census):
+            return self.task.update(totals, weights)
+        return self.task.update(self.memory, totals)
+
+
+@dataclass(frozen=True)
+class ModelRun:
+    """A model with the memories of its tasks. Its methods raise `MODEL_ERRORS`."""
+
+    census: Census
+    memories: Mapping[str, Memory]
+    sections: Sequence[type[Section]]
+
+    def open_tasks(self) -> Iterator[OpenTask]:
+        """Yield the tasks whose inputs are ready, and that have not ended."""
+        if CENSUS not in self.memories:
+            yield OpenTask(CENSUS, self.census, {}, self.census.ask())
+            return
+        view = View(self.census, self.memories)
+        tasks: dict[str, Task] = {}
+        for section in self.sections:
+            tasks.update(section(view).tasks())  # two sections may need the same task
+        for name, task in tasks.items():
+            if not view.is_done(name):
+                memory = view.memory(name)
+                yield OpenTask(name, task, memory, task.ask(memory))
+
+    def result(self, room: float = 1.0) -> StudyResult:
+        """Return the figures once no task is open. Curves keep at most the share ``room`` of their usual points."""
+        view = View(self.census, self.memories, room)
+        sections = [section(view) for section in self.sections]
+        fields = {name: value for section in sections for name, value in section.results().items()}
+        warnings = [line for section in sections for line in section.warnings()]
+        notes = [line for section in sections for line in section.notes()]
+        return StudyResult(version=__version__, warnings=tuple(warnings), notes=tuple(notes), **fields)
