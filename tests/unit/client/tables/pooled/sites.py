@@ -128,7 +128,7 @@ class Sites:
         context = ClientContext(index=site, name="site", group="sites", seed=0, model=config.model, data=config.data)
         table_job = TableJob(config, context, policy.statistics)
 
-        def local_ok(is_pooled):
+        def local_ok(is_pooled, _model):
             clearance = Clearance(is_pooled=is_pooled, min_cell=self.min_cell, is_exception=is_exception)
             source = part.open_table(replace(table_job, clearance=clearance)).source
             try:

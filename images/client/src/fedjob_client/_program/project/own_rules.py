@@ -6,6 +6,7 @@ outside the project has *exposed* its sums over the same rows, which could be su
 """
 
 import logging
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,7 @@ from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import ClientError, RefusedError
 from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._schemas.withheld import of_model
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Answer
@@ -69,13 +71,16 @@ class OwnRules:
             raise RefusedError("project: its analyses need a table; offer the file as one in the site's policy")
         return table
 
-    def allow(self, clearance: Clearance) -> bool:
-        """Return whether the policy's rules accept the rows."""
-        return isinstance(self._checked(clearance), TableGuard)
+    def allow(self, clearance: Clearance, model: str, further_models: Sequence[str]) -> bool:
+        """Return whether the policy's rules accept the rows of one of the job's models, beside the main one."""
+        alone = _without(clearance, (other for other in further_models if other != model))
+        return any(isinstance(self._checked(each), TableGuard) for each in (clearance, alone))
 
-    def compare(self, clearance: Clearance) -> OtherJobs:
+    def compare(self, clearance: Clearance, further_models: Sequence[str]) -> OtherJobs:
         """Compare the rows with those of other jobs, and store nothing. Raises `RefusedError` if the disk fails."""
-        guard = self._checked(clearance)
+        # A model that this site objects to is either left out for its few patients, or refuses the analysis.
+        objectionable = [model for model in further_models if not self.allow(clearance, model, further_models)]
+        guard = self._checked(_without(clearance, objectionable))
         if isinstance(guard, ClientError):  # so `allow` refuses the analysis
             return OtherJobs(is_exposed=True)
         site = guard.source.site
@@ -137,3 +142,7 @@ class OwnRules:
             is_trial=is_trial,
             project=use,
         )
+
+
+def _without(clearance: Clearance, models: Iterable[str]) -> Clearance:
+    return clearance.model_copy(update={"withheld": (*clearance.withheld, *map(of_model, models))})

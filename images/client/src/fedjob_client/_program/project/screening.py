@@ -156,10 +156,15 @@ class SiteScreening:
 
     def _new_replay(self, terms: ScreeningTerms) -> Replay:
         base = self._base(terms)
+        further_models = self._analysis.further_models
+
+        def local_ok(is_pooled: bool, model: str) -> bool:  # noqa: FBT001 - a callable has no keywords
+            return self._own_rules.allow(self._clearance(terms, is_pooled=is_pooled), model, further_models)
+
         if self._begun.terms is None:
             if not self._project.is_exception:  # all sites have begun by now, and no count has left yet
                 self._history.charge(self._job, self._charge)
-            found = self._own_rules.compare(self._clearance(terms, is_pooled=True))
+            found = self._own_rules.compare(self._clearance(terms, is_pooled=True), further_models)
             other_jobs = OtherJobs(is_exposed=found.is_exposed or base.is_exposed, objection=found.objection)
             self._change(terms=terms, other_jobs=other_jobs)
         other_jobs = self._begun.other_jobs
@@ -168,7 +173,7 @@ class SiteScreening:
             min_rows=terms.min_rows,
             max_parameter_ratio=terms.max_parameter_ratio,
             gives_cover=not other_jobs.is_exposed,
-            local_ok=lambda is_pooled: self._own_rules.allow(self._clearance(terms, is_pooled=is_pooled)),
+            local_ok=local_ok,
             is_exception=terms.is_exception,
             has_changed=terms.has_changed,
             is_resumed=terms.accepts_change,

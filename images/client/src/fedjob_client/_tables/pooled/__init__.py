@@ -11,8 +11,8 @@ Any combination of accepted columns has a last one, from which the others differ
 selects fewer, even for a site that subtracts its own part. The rule does not cover columns that only nearly cancel.
 
 Start with `judge`, which has the steps from an analysis to its verdict. `ledger` has the earlier columns, and
-`submission` the new ones. `counting` exchanges the masked counts, which come from `depth` and `explanation`.
-`by_site` and `withdrawal` concern sums that show one site's part, and test them with `isolation`.
+`submission` the new ones. `counting` exchanges the masked counts, which come from `depth`, `explanation` and
+`fit_count`. `by_site` and `withdrawal` concern sums that show one site's part, and test them with `isolation`.
 
 These modules do no I/O, and know no formulas.
 """

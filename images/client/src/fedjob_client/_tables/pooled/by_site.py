@@ -16,6 +16,7 @@ from fedjob_client._tables.pooled.exchange import Counts, Dialogue, RuleError, V
 from fedjob_client._tables.pooled.isolation import IsolationSearch
 from fedjob_client._tables.pooled.ledger import Column, Ledger, unique
 from fedjob_client._tables.pooled.submission import CohortRows, Figure, Submission, Terms, columns_of
+from fedjob_protocol._numerics.patients import count_patients
 
 
 class SiteTest:
@@ -47,33 +48,62 @@ class SiteTest:
         return set(depths(matrix, self._owners, self._min_cell, first=len(earlier))) <= {0, self._min_cell}
 
 
+def without_small_models(submission: Submission, rows: CohortRows, terms: Terms) -> Dialogue[Submission]:
+    """Leave out the further models for which some site has too few patients, or none."""
+    if terms.is_exception:
+        return submission
+    least = max(terms.min_cell, terms.min_rows)
+    analysed = {fit.name: rows.column(fit.analysed) != 0 for fit in submission.further if fit.name}
+    sites = yield from add_up({name: count_patients(flags, rows.patients) < least for name, flags in analysed.items()})
+    return submission.without([name for name in analysed if sites[name]])
+
+
 def judge_by_site(ledger: Ledger, submission: Submission, rows: CohortRows, terms: Terms) -> Dialogue[Verdict]:
     """Accept an analysis, or raise `RuleError`."""
-    required = (*submission.required, _before_refresh(ledger, submission))
-    submission = replace(submission, is_pooled=False, terms=(), required=required)
-    refusal = refusals.by_site(submission.by_site_advice)
+    submission = _joined(
+        [replace(fit, required=(*fit.required, _before_refresh(ledger, fit))) for fit in submission.fits]
+    )
     flags = yield from add_up(_objections(ledger, submission, rows, terms))
-    if flags["objects"]:
-        raise RuleError(refusals.LOCAL_RULES if terms.is_exception else refusal)
+    for position, fit in enumerate(submission.fits):
+        if flags["objects", position]:
+            cause = refusals.LOCAL_RULES if terms.is_exception else refusals.by_site(fit.by_site_advice)
+            raise RuleError(refusals.in_model(fit.name, cause))
 
+    required = columns_of(submission.all_required)
     if_earlier_fail = refusals.PAUSED if terms.has_changed else None
     if flags["small group"]:  # only with an exception. The columns stay pooled, so that other analyses can use them.
-        ledger = ledger.with_fields(waived_by_site=unique([*ledger.waived_by_site, *columns_of(submission.required)]))
+        ledger = ledger.with_fields(waived_by_site=unique([*ledger.waived_by_site, *required]))
     else:
-        optional = [figure for figure in submission.optional if flags.get(figure) == 0]
-        by_site = unique([*ledger.by_site, *columns_of([*submission.required, *optional])])
+        optional = [figure for figure in submission.all_optional if flags.get(figure) == 0]
+        by_site = unique([*ledger.by_site, *required, *columns_of(optional)])
         # An exception waives this refusal, so it must not take the place of a pause.
         if by_site != ledger.by_site and not (terms.is_exception and terms.has_changed):
-            if_earlier_fail = refusal
+            if_earlier_fail = refusals.by_site(submission.by_site_advice)
         ledger = ledger.with_fields(
             by_site=by_site,
             pooled=tuple(column for column in ledger.pooled if column not in by_site),
             waived=tuple(column for column in ledger.waived if column not in by_site),
         )
-    if not flags["fitted"]:
-        submission = replace(submission, fitted=())
-    # The totals of the remaining figures show no site's part, so the pooled rule may still clear them.
-    return (yield from PooledCount(ledger, submission, rows, terms, if_earlier_fail).verdict())
+    return (
+        yield from PooledCount(ledger, _remainder(submission, ledger, flags), rows, terms, if_earlier_fail).verdict()
+    )
+
+
+def _joined(fits: Sequence[Submission]) -> Submission:
+    return replace(fits[0], further=tuple(fits[1:]))
+
+
+def _remainder(submission: Submission, ledger: Ledger, flags: Counts) -> Submission:
+    """Return the figures that the pooled rule may still clear, since their totals show no site's part."""
+    fits = []
+    withheld = list(submission.withheld)
+    for position, fit in enumerate(submission.fits):
+        passed = {*ledger.by_site, *columns_of(fit.required)}
+        optional = tuple(each for each in fit.optional if not fit.omits_sites or passed.issuperset(each.columns))
+        withheld += [figure.name for figure in fit.optional if figure not in optional]
+        fitted = fit.fitted if flags["fitted", position] else ()
+        fits.append(replace(fit, is_pooled=False, terms=(), fitted=fitted, optional=optional))
+    return replace(_joined(fits), withheld=tuple(withheld))
 
 
 def _before_refresh(ledger: Ledger, submission: Submission) -> Figure:
@@ -84,21 +114,28 @@ def _before_refresh(ledger: Ledger, submission: Submission) -> Figure:
 
 
 def _objections(ledger: Ledger, submission: Submission, rows: CohortRows, terms: Terms) -> Counts:
-    """Flag what fails at this site. A site that objects raises all flags, so that they tell nothing more."""
-    columns = columns_of(submission.required)
-    fitted = columns_of(submission.fitted)
+    """Flag what fails at this site. A site that objects raises all later flags, so that they tell nothing more."""
+    required = columns_of(submission.all_required)
     # At the front of the ledger, an optional figure could make a pooled column fail, and with it the analysis.
-    optional = submission.optional if set(ledger.pooled) <= set(columns) else ()
+    optional = submission.all_optional if set(ledger.pooled) <= set(required) else []
     earlier = [*ledger.by_site, *ledger.waived, *ledger.waived_by_site]
-    test = SiteTest(rows, [*earlier, *columns, *fitted, *columns_of(optional)], terms.min_cell)
+    fitted = columns_of(figure for fit in submission.fits for figure in fit.fitted)
+    test = SiteTest(rows, [*earlier, *required, *fitted, *columns_of(optional)], terms.min_cell)
 
-    has_small_group = not test.can_extend(ledger, columns)
-    objects = not terms.local_ok(submission.is_pooled) or (has_small_group and not terms.is_exception)
-    flags: Counts = {
-        "objects": objects,
-        "small group": objects or has_small_group,
-        "fitted": objects or not test.passes(fitted),
-    }
+    flags: Counts = {}
+    columns: tuple[Column, ...] = ()
+    objects = False
+    has_small_group = False
+    for position, fit in enumerate(submission.fits):
+        columns = unique([*columns, *columns_of(fit.required)])
+        has_small_group = has_small_group or not test.can_extend(ledger, columns)
+        needs_cover = objects or not test.passes(columns_of(fit.fitted))
+        needs_exception = has_small_group or (needs_cover and fit.omits_sites)
+        objects = objects or (needs_exception and not terms.is_exception)
+        objects |= not terms.local_ok(False, fit.name)
+        flags["objects", position] = objects
+        flags["fitted", position] = objects or needs_cover
+    flags["small group"] = objects or has_small_group
     for figure in optional:
         extended = unique([*columns, *figure.columns])
         flags[figure] = flags["small group"] or (extended != columns and not test.can_extend(ledger, extended))

@@ -7,22 +7,20 @@
 
 The order protects patients. In a subset of one patient, the flags of 3 and 4 would list that patient's categories, so
 they are asked only about columns that come before any failure.
+
+The models of an analysis are judged in their order, each against the ledger and those before it. A further model with
+too few patients is left out, and nothing more is asked about it. Any other failure refuses the whole analysis.
 """
 
-import math
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
-
-import numpy as np
+from typing import NamedTuple
 
 from fedjob_client._tables.pooled import refusals
 from fedjob_client._tables.pooled.exchange import Counts, Dialogue, RuleError, Verdict, add_up
+from fedjob_client._tables.pooled.fit_count import FitCount
 from fedjob_client._tables.pooled.ledger import Column, Ledger, fingerprint, unique
 from fedjob_client._tables.pooled.submission import CohortRows, Figure, Submission, Terms, columns_of
 from fedjob_client._tables.pooled.trial import Trial
-from fedjob_protocol._numerics.patients import count_patients
-
-MIN_SITES: Final = 3
 
 
 class _Demand(NamedTuple):
@@ -32,6 +30,7 @@ class _Demand(NamedTuple):
     figure: Figure
     refusal: str
     is_waived: bool
+    is_separable: bool = False
 
 
 class PooledCount:
@@ -41,83 +40,68 @@ class PooledCount:
         self, ledger: Ledger, submission: Submission, rows: CohortRows, terms: Terms, if_earlier_fail: str | None
     ) -> None:
         self._ledger = ledger.with_fields(settled=()) if if_earlier_fail else ledger
-        self._submission = submission
+        self.submission = submission
+        """The analysis, without the models that have been left out so far."""
         self._rows = rows
         self._terms = terms
-        self._is_analysed = rows.column(submission.analysed) != 0
-        self._least_patients = max(
-            terms.min_cell, terms.min_rows, math.ceil(submission.parameters / terms.max_parameter_ratio)
-        )
+        self._if_earlier_fail = if_earlier_fail
         self._lacks_cover = False
 
         settled = set(self._ledger.settled)
-        self._model = fingerprint(  # without the figures' advice, which changes with the ledger
-            submission.analysed,
-            self._least_patients,
-            [(figure.name, figure.columns) for figure in submission.fitted],
-            [(figure.name, figure.columns) for figure in submission.terms],
-            submission.measured,
-        )
-        self._is_new_model = self._model not in settled
+        self._fits = [FitCount(fit, rows, terms, settled) for fit in submission.fits]
         # A figure that was withheld is not tried again, unless its columns have been accepted since.
-        accepted = {*ledger.columns, *columns_of(submission.required)}
+        accepted = {*ledger.columns, *columns_of(submission.all_required)}
         self._optional = [
             figure
-            for figure in submission.optional
+            for figure in submission.all_optional
             if fingerprint("withheld", figure.columns) not in settled
             or all(column in accepted or fingerprint(column) in settled for column in figure.columns)
         ]
-        submitted = columns_of([*submission.required, *self._optional])
+        submitted = columns_of([*submission.all_required, *self._optional])
         new = [column for column in submitted if fingerprint(column) not in settled]
         if if_earlier_fail:
             self._main = Trial(ledger.by_site, [*ledger.pooled, *new], terms.min_cell)
         else:
             self._main = Trial(ledger.columns, new, terms.min_cell, ledger.waived)
-        fitted = columns_of(submission.fitted) if self._is_new_model else ()
-        self._fitted = Trial((), fitted, terms.min_cell, separable=submission.separable)
-        self._demands = list(self._listed_demands(if_earlier_fail))
+        self._demands = list(self._listed_demands())
 
-    def _listed_demands(self, if_earlier_fail: str | None) -> Iterator[_Demand]:
+    def _listed_demands(self) -> Iterator[_Demand]:
         terms = self._terms
-        if if_earlier_fail:
+        if self._if_earlier_fail:
             earlier = tuple(column for column in self._ledger.pooled if column not in self._ledger.waived)
-            is_waived = terms.is_resumed if if_earlier_fail == refusals.PAUSED else terms.is_exception
-            yield _Demand(self._main, Figure("", earlier), if_earlier_fail, is_waived)
-        for trial, figures in ((self._main, self._submission.required), (self._fitted, self._submission.fitted)):
-            for figure in figures:
-                refusal = refusals.small_group(figure, terms.min_cell)
-                if trial is self._fitted and not set(figure.columns).isdisjoint(self._submission.separable):
-                    refusal += refusals.SEPARABLE
-                yield _Demand(trial, figure, refusal, terms.is_exception)
+            is_waived = terms.is_resumed if self._if_earlier_fail == refusals.PAUSED else terms.is_exception
+            yield _Demand(self._main, Figure("", earlier), self._if_earlier_fail, is_waived)
+        for count in self._fits:
+            fit = count.fit
+            for trial, figures, separable in ((self._main, fit.required, ()), (count.trial, fit.fitted, fit.separable)):
+                for figure in figures:
+                    refusal = refusals.in_model(fit.name, refusals.small_group(figure, terms.min_cell))
+                    if not set(figure.columns).isdisjoint(separable):
+                        refusal += refusals.SEPARABLE
+                    yield _Demand(trial, figure, refusal, terms.is_exception, bool(separable))
 
     def verdict(self) -> Dialogue[Verdict]:
         """Accept the analysis, or raise `RuleError`."""
         totals = yield from add_up(self._depths())
         yield from self._subtract_own(totals)
         yield from self._explain()
-        flags = yield from add_up(self._contradictions() | self._variation())
-        self._main.note_contradictions(flags)
-        self._fitted.note_contradictions(flags)
+        flags = yield from add_up(self._confirmations())
+        for trial in self._trials:
+            trial.note_contradictions(flags)
         self._check_demands()
-        if not self._terms.is_exception:
-            self._check_variation(flags)
+        for count in self._fits:
+            count.check_variation(flags)
         return self._accepted()
 
     @property
-    def _counts_patients(self) -> bool:
-        """False if the answer is known, or waived, or if each site has applied these limits to its own rows."""
-        return self._submission.is_pooled and self._is_new_model and not self._terms.is_exception
-
-    @property
-    def _own_patients(self) -> int:
-        return min(count_patients(self._is_analysed, self._rows.patients), self._least_patients)
+    def _trials(self) -> list[Trial]:
+        return [self._main, *(count.trial for count in self._fits)]
 
     def _depths(self) -> Counts:
         gives_cover = self._terms.gives_cover
         counts = self._main.own_depths(self._rows, gives_cover=gives_cover)
-        counts |= self._fitted.own_depths(self._rows, gives_cover=gives_cover and self._submission.informs_fit)
-        if self._counts_patients:
-            counts["patients"] = self._own_patients
+        for count in self._fits:
+            counts |= count.depths(gives_cover=gives_cover)
         if counts:
             counts["no cover"] = not gives_cover
             counts["not computed"] = not self._rows.can_compute(self._all_columns)
@@ -125,27 +109,39 @@ class PooledCount:
 
     @property
     def _all_columns(self) -> Sequence[Column]:
-        return [*self._main.earlier, *self._main.candidates, *self._fitted.candidates]
+        return [*self._main.earlier, *(column for trial in self._trials for column in trial.candidates)]
 
     def _subtract_own(self, totals: Counts) -> Dialogue[None]:
         if totals.get("not computed"):
             raise RuleError(refusals.NOT_COMPUTED)
         self._lacks_cover = bool(totals.get("no cover"))
-        too_few = RuleError(refusals.too_few_patients(self._least_patients))
-        own_flags = self._main.shortfalls(totals) | self._fitted.shortfalls(totals)
-        if self._counts_patients:
-            if totals["patients"] <= self._least_patients:  # even a site's objection could describe these few
-                raise too_few
-            own_flags["too few"] = totals["patients"] - self._own_patients < self._least_patients
-        if self._submission.is_pooled:
-            own_flags["objects"] = not self._terms.local_ok(self._submission.is_pooled)
+        # Before any flag, since even a site's objection could describe these few.
+        self._leave_out([count for count in self._fits if count.has_few_in_all(totals)])
+        own_flags = self._main.shortfalls(totals)
+        for count in self._fits:
+            own_flags |= count.shortfalls(totals)
+            if count.fit.is_pooled:
+                own_flags["objects", count.fit.name] = not self._terms.local_ok(count.fit.is_pooled, count.fit.name)
         flags = yield from add_up(own_flags)
-        if flags.get("too few"):
-            raise too_few
-        if flags.get("objects"):
-            raise RuleError(refusals.LOCAL_RULES)
-        self._main.note_shortfalls(flags)
-        self._fitted.note_shortfalls(flags)
+        self._leave_out([count for count in self._fits if count.has_few_without_a_site(flags)])
+        for fit in self.submission.fits:
+            if flags.get(("objects", fit.name)):
+                raise RuleError(refusals.in_model(fit.name, refusals.LOCAL_RULES))
+        for trial in self._trials:
+            trial.note_shortfalls(flags)
+
+    def _leave_out(self, with_few_patients: Sequence[FitCount]) -> None:
+        """Go on without some models; raise `RuleError` if the main one is among them."""
+        names = {count.fit.name for count in with_few_patients}
+        main = self.submission.name
+        if main in names:
+            least = max(count.least_patients for count in self._fits if count.fit.name == main)
+            raise RuleError(refusals.too_few_patients(least))
+        self.submission = self.submission.without(names)
+        self._fits = [count for count in self._fits if count.fit.name not in names]
+        remaining = set(self.submission.all_optional)
+        self._optional = [figure for figure in self._optional if figure in remaining]
+        self._demands = list(self._listed_demands())
 
     def _open_figures(self, trial: Trial) -> list[Figure]:
         """Return the figures about which more may be asked.
@@ -182,26 +178,19 @@ class PooledCount:
 
     def _find_relations(self) -> list[Column]:
         """Explain the columns without depth on made-up rows, and return those for which that fails."""
-        main = self._main.without_depth(self._open_figures(self._main))
-        fitted = self._fitted.without_depth(self._open_figures(self._fitted))
-        if not main and not fitted:
+        open_columns = {trial: trial.without_depth(self._open_figures(trial)) for trial in self._trials}
+        if not any(open_columns.values()):
             return []
-        made_up = self._rows.made_up(self._all_columns, self._ledger, self._submission.analysed)
-        return self._main.explain(made_up, main) + self._fitted.explain(made_up, fitted)
+        made_up = self._rows.made_up(self._all_columns, self._ledger, self.submission.analysed)
+        return [column for trial, columns in open_columns.items() for column in trial.explain(made_up, columns)]
 
-    def _contradictions(self) -> Counts:
-        return self._main.contradictions(self._rows) | self._fitted.contradictions(self._rows)
-
-    def _variation(self) -> Counts:
-        submission = self._submission
+    def _confirmations(self) -> Counts:
         flags: Counts = {}
-        if not self._is_new_model or self._unmet_demand() or self._terms.is_exception:
-            return flags
-        for column in columns_of(submission.terms):
-            values = self._rows.column(column)[self._is_analysed]
-            flags["varies", column] = submission.informs_fit and bool((values != values[:1]).any())
-        if submission.measured:
-            flags["measured"] = not np.isin(self._rows.matrix(submission.measured.columns), (0, 1)).all()
+        for trial in self._trials:
+            flags |= trial.contradictions(self._rows)
+        if not self._unmet_demand():
+            for count in self._fits:
+                flags |= count.variation()
         return flags
 
     def _unmet_demand(self) -> _Demand | None:
@@ -210,27 +199,19 @@ class PooledCount:
 
     def _check_demands(self) -> None:
         if demand := self._unmet_demand():
-            is_separable = demand.trial is self._fitted and bool(self._submission.separable)
-            may_pass_by_site = self._lacks_cover or is_separable or demand.trial.may_be_at_one_site(demand.figure)
+            may_pass_by_site = (
+                self._lacks_cover or demand.is_separable or demand.trial.may_be_at_one_site(demand.figure)
+            )
             note = refusals.NO_COVER if self._lacks_cover and demand.refusal != refusals.PAUSED else ""
             raise RuleError(demand.refusal + note, may_pass_by_site=may_pass_by_site)
 
-    def _check_variation(self, sites: Counts) -> None:
-        if not self._is_new_model:
-            return
-        if self._submission.measured and not sites["measured"]:
-            raise RuleError(refusals.not_measured(self._submission.measured))
-        for term in self._submission.terms:
-            if any(0 < sites["varies", column] < MIN_SITES for column in term.columns):
-                raise RuleError(refusals.too_few_sites(term), may_pass_by_site=True)
-
     def _accepted(self) -> Verdict:
-        submission = self._submission
+        submission = self.submission
         trial = self._main
-        required = set(columns_of(submission.required))
-        sent = list(submission.required)
+        required = set(columns_of(submission.all_required))
+        sent = submission.all_required
         withheld = []
-        for figure in submission.optional:
+        for figure in submission.all_optional:
             if figure in self._optional and trial.clears(*(set(figure.columns) - required)):
                 sent.append(figure)
             else:
@@ -247,11 +228,11 @@ class PooledCount:
         failures = [fingerprint("withheld", figure.columns) for figure in withheld]
         settled = [*failures, *(fingerprint(column) for column in trial.relations if column in summed)]
         if submission.is_pooled and not self._terms.is_exception:
-            settled.append(self._model)
+            settled += [count.fingerprint for count in self._fits]
         ledger = self._ledger.with_fields(pooled=pooled, waived=waived, min_cell=self._terms.min_cell)
         return Verdict(
             ledger=ledger.with_settled(settled),
             is_pooled=submission.is_pooled,
-            withheld=tuple(figure.name for figure in withheld),
-            withholds_new=not set(failures) <= set(self._ledger.settled),
+            withheld=(*submission.withheld, *(figure.name for figure in withheld)),
+            withholds_new=bool(submission.withheld) or not set(failures) <= set(self._ledger.settled),
         )

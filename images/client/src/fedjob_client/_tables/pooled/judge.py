@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from fedjob_client._tables.pooled import refusals
-from fedjob_client._tables.pooled.by_site import SiteTest, judge_by_site
+from fedjob_client._tables.pooled.by_site import SiteTest, judge_by_site, without_small_models
 from fedjob_client._tables.pooled.counting import PooledCount
 from fedjob_client._tables.pooled.exchange import Counts, Dialogue, RuleError, Verdict, add_up
 from fedjob_client._tables.pooled.ledger import EVERYONE, Ledger, unique
@@ -18,7 +18,9 @@ from fedjob_client._tables.pooled.submission import Analysis, CohortRows, Figure
 from fedjob_client.errors import RefusedError
 
 MAX_COLUMNS: Final = 2000
-"""The most columns of ledger and analysis together, and so about the most counts in an exchange."""
+"""The most columns of ledger and analysis together, with the fitted ones of any one model."""
+_MAX_FITTED: Final = 5000
+"""The most fitted columns of all models. With the others, their counts have to fit into one exchange."""
 MAX_EXCHANGES: Final = 10
 
 _COHORT: Final = Figure("the cohort, or its last refresh,", (EVERYONE,), "refresh it when the sites have more patients")
@@ -58,22 +60,26 @@ def _up_to_date(ledger: Ledger, rows: CohortRows, terms: Terms) -> Dialogue[Ledg
 
 def _submission(ledger: Ledger, analysis: Analysis, terms: Terms) -> Submission:
     submission = analysis.submission(ledger)
-    if submission.objection and not terms.is_exception:
-        raise RuleError(refusals.objection(submission.objection))
-    columns = {*ledger.columns, *columns_of([*submission.required, *submission.optional])}
-    if len(columns) + len(columns_of(submission.fitted)) > MAX_COLUMNS:
+    for fit in submission.fits:
+        if fit.objection and not terms.is_exception:
+            raise RuleError(refusals.in_model(fit.name, refusals.objection(fit.objection)))
+    columns = {*ledger.columns, *columns_of([*submission.all_required, *submission.all_optional])}
+    fitted = [len(columns_of(fit.fitted)) for fit in submission.fits]
+    if len(columns) + max(fitted) > MAX_COLUMNS or sum(fitted) > _MAX_FITTED:
         raise RuleError(refusals.too_many_columns(MAX_COLUMNS))
     return replace(submission, required=(_COHORT, *submission.required))
 
 
 def _on_its_route(ledger: Ledger, submission: Submission, rows: CohortRows, terms: Terms) -> Dialogue[Verdict]:
     if not submission.is_pooled:
+        submission = yield from without_small_models(submission, rows, terms)
         return (yield from judge_by_site(ledger, submission, rows, terms))
     if_earlier_fail = refusals.PAUSED if terms.has_changed else None
+    count = PooledCount(ledger, submission, rows, terms, if_earlier_fail)
     try:
-        return (yield from PooledCount(ledger, submission, rows, terms, if_earlier_fail).verdict())
+        return (yield from count.verdict())
     except RuleError as error:
         if error.may_pass_by_site:
             with suppress(RuleError):  # the first refusal names the term
-                return (yield from judge_by_site(ledger, submission, rows, terms))
+                return (yield from judge_by_site(ledger, count.submission, rows, terms))
         raise

@@ -27,6 +27,11 @@ SEPARABLE: Final = "; a model without strata by site needs fewer patients"
 NO_COVER: Final = "; some site has summed these rows in another job or project, so its patients do not count here"
 
 
+def in_model(model: str, refusal: str) -> str:
+    """Name the further model of an analysis to which a refusal applies."""
+    return f"model {model!r}: {refusal}" if model else refusal
+
+
 def objection(text: str) -> str:
     """Refuse the form of an analysis."""
     return f"project: {text}, {_EXCEPTION}"

@@ -1,17 +1,19 @@
 """The inputs of the pooled rules: a site's rows, its limits, and the columns over which an analysis would sum.
 
 A workload subclasses `Analysis` to list its columns. A *column* is a product of parts, as `ledger` describes.
+An analysis may have several *models*, each with its own rows. They share one route and one verdict.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from fedjob_client._tables.pooled.ledger import EVERYONE, Column, Ledger, Part, unique
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._schemas.withheld import of_model
 
 
 class ColumnSource(ABC):
@@ -90,8 +92,16 @@ def columns_of(figures: Iterable[Figure]) -> tuple[Column, ...]:
 class Submission:
     """The columns of one analysis. All fields but `informs_fit` are the same at each site."""
 
+    name: str = ""
+    """The model that a refusal names; empty for the main one."""
+    further: tuple["Submission", ...] = ()
+    """The other fits of the analysis. Those with one name belong to one model."""
+    withheld: tuple[str, ...] = ()
+    """The models and optional figures that are already known not to be sent."""
     is_pooled: bool = False
     """False if the sums show each site's part, or have weights for which the pooled rule was not made."""
+    omits_sites: bool = False
+    """True if some totals lack chosen sites. No figure of this fit can then rely on the patients of other sites."""
     by_site_advice: str = "use fewer columns"
     """The way on if a site's own rules fail."""
     objection: str | None = None
@@ -113,9 +123,32 @@ class Submission:
     measured: Figure | None = None
     """The outcome, if the lists above rely on its having other values than 0 and 1."""
 
+    @property
+    def fits(self) -> tuple["Submission", ...]:
+        """The main fit and the further ones."""
+        return (self, *self.further)
+
+    @property
+    def all_required(self) -> list[Figure]:
+        """The required figures of all fits."""
+        return [figure for fit in self.fits for figure in fit.required]
+
+    @property
+    def all_optional(self) -> list[Figure]:
+        """The optional figures of all fits."""
+        return [figure for fit in self.fits for figure in fit.optional]
+
+    def without(self, models: Collection[str]) -> "Submission":
+        """Leave out some further models, of which no site then sends anything."""
+        further = tuple(fit for fit in self.further if fit.name not in models)
+        return replace(self, further=further, withheld=(*self.withheld, *map(of_model, sorted(models))))
+
 
 class Analysis:
     """An analysis that lists no columns, so that each site's own rules decide."""
+
+    further_models: tuple[str, ...] = ()
+    """The names of its models, apart from the main one."""
 
     def submission(self, ledger: Ledger) -> Submission:  # noqa: ARG002 - workloads need it
         """Return the columns; raise `RefusedError`, at all sites alike, if they cannot be listed."""
@@ -129,8 +162,8 @@ class Terms:
     min_cell: int
     min_rows: int
     max_parameter_ratio: float
-    local_ok: Callable[[bool], bool]
-    """Says whether the site's own rules accept the analysis, given whether it is pooled."""
+    local_ok: Callable[[bool, str], bool]
+    """Says whether the site's own rules accept a model, given whether the analysis is pooled, and the name."""
     gives_cover: bool = True
     """False if this site's sums are known from outside the project, so that its patients hide nobody."""
     is_exception: bool = False

@@ -24,7 +24,8 @@ import sqlite3
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -44,6 +45,7 @@ from fedjob_client._tables.strict.row_sets import (
     usage_of,
 )
 from fedjob_client._tables.strict.whole_file import WholeFile
+from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit
 from fedjob_protocol._runtime.process import utc_now
@@ -128,21 +130,24 @@ class RowHistory:
         if self.is_trial and not (self.folder / FILE).exists():
             return
         with self._transaction() as database:
-            usage_by = _describer(database, file, sets)
+            models = _describers(database, file, sets)
+            overlaps = {model: list(self._overlaps(database, file, usage_by)) for model, usage_by in models.items()}
             # An exception can waive similar rows but not a cover, so a refusal names the cover first.
-            overlaps = list(self._overlaps(database, file, usage_by))
-            for overlap in overlaps:
+            for overlap in chain(*overlaps.values()):
                 self._check_cover(overlap)
-            for overlap in overlaps:
-                self._check_similarity(overlap, counted_unit(file.patients))
+            for model, found in overlaps.items():
+                for overlap in found:
+                    self._check_similarity(overlap, counted_unit(file.patients), model)
             for columns in recognising_columns(file, self.terms):
                 columns_json = json.dumps(columns)
-                self._store(database, columns_json, usage_by(columns_json), file.summed)
+                for usage_by in models.values():
+                    self._store(database, columns_json, usage_by(columns_json), file.summed)
 
     def is_exposed(self, file: WholeFile, sets: Sequence[RowSet]) -> bool:
         """Return whether a job outside the project has summed one of its columns over one of these sets, or nearly."""
         with self._transaction() as database:
-            overlaps = list(self._overlaps(database, file, _describer(database, file, sets)))
+            models = _describers(database, file, sets).values()
+            overlaps = [overlap for usage_by in models for overlap in self._overlaps(database, file, usage_by)]
         exposing = [overlap for overlap in overlaps if overlap.is_subtractable]
         if exposing:
             _log.info("the job %s has summed these rows, so they hide no patient of another site", exposing[0].job)
@@ -197,7 +202,7 @@ class RowHistory:
                 "`statistics: {allowOverlapWith: [PROJECT]}` in the site's policy"
             )
 
-    def _check_similarity(self, overlap: _Overlap, unit: str) -> None:
+    def _check_similarity(self, overlap: _Overlap, unit: str, model: str) -> None:
         is_same_project = self.project and overlap.project and self.project.key == overlap.project.key
         is_released = not is_same_project and (self._is_released(self.project) or self._is_released(overlap.project))
         if not overlap.is_similar or self.limits.allow_similar_rows or is_released:
@@ -205,8 +210,9 @@ class RowHistory:
         # The earlier job may be that of another server, so only the site learns its name.
         _log.warning("the rows are nearly those of the job %s, accepted at %s", overlap.job, overlap.accepted_at)
         waiver = "allowOverlapWith: [PROJECT]" if overlap.project else "allowSimilarRows: true"
+        rows = f"the rows of model {model!r}" if model else "the job's rows"
         raise SimilarRowsError(
-            f"statistics.allowSimilarRows: the job's rows, or a group of them, differ from earlier ones by "
+            f"statistics.allowSimilarRows: {rows}, or a group of them, differ from earlier ones by "
             f"fewer than {self.limits.min_cell} {unit}, which a subtraction would show; use the "
             "same file, subset, thresholds and columns with gaps as before, or write "
             f"`statistics: {{{waiver}}}` in the site's policy"
@@ -273,16 +279,22 @@ def _create_or_check_tables(database: sqlite3.Connection) -> None:
         database.execute(f"CREATE TABLE IF NOT EXISTS {table}")
 
 
-def _describer(database: sqlite3.Connection, file: WholeFile, sets: Sequence[RowSet]) -> Callable[[str], Usage]:
-    """Return a function that describes a job's sets by the tokens that a list of columns, in JSON, gives."""
+def _describers(
+    database: sqlite3.Connection, file: WholeFile, sets: Sequence[RowSet]
+) -> dict[str, Callable[[str], Usage]]:
+    """Return for each model a function that describes its sets by the tokens that a list of columns, in JSON, gives."""
     ((secret,),) = database.execute("SELECT key FROM secret")
 
     @cache
-    def usage_by(columns_json: str) -> Usage:
-        keys = json.loads(columns_json)
-        return usage_of(row_digests(file, keys, secret), sets, has_patients=PATIENT in keys)
+    def digests_by(columns_json: str) -> Array:
+        return row_digests(file, json.loads(columns_json), secret)
 
-    return usage_by
+    @cache
+    def usage_by(model: str, columns_json: str) -> Usage:
+        own_sets = [row_set for row_set in sets if row_set.model == model]
+        return usage_of(digests_by(columns_json), own_sets, has_patients=PATIENT in json.loads(columns_json))
+
+    return {row_set.model: partial(usage_by, row_set.model) for row_set in sets}
 
 
 def _summed_by(database: sqlite3.Connection, digest: str) -> list[str]:

@@ -39,6 +39,8 @@ class RowSet(NamedTuple):
     """`ANALYSED`, `GROUP`, or any other name for sets that are compared only with those of that name."""
     rows: Array
     """Positions in the file."""
+    model: str = ""
+    """The name of a job's further model. The history compares and stores each model like a job of its own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
