@@ -38,6 +38,7 @@ from fedjob_protocol._schemas.study_plan import (
     as_in_manifest,
     resolved_settings,
 )
+from fedjob_protocol._schemas.study_propensity_rules import check_propensity
 from fedjob_protocol._schemas.study_validation import Validation
 from fedjob_protocol._schemas.study_validation_rules import check_validated_model, check_validated_times
 from fedjob_protocol._tables.columns import in_order
@@ -162,6 +163,7 @@ class StudyParameters(Message):
             raise ValueError("timeGrid needs Surv(time, event) before the ~; remove it")
         if self.site_estimates and self.by is None:
             raise ValueError("siteEstimates needs by; name the column of the treatment")
+        check_propensity(self)
         self._check_validation(formula)
 
     def _check_validation(self, formula: Formula) -> None:
@@ -311,6 +313,20 @@ class Selection:
             raise FormulaError(f"by: {error}") from None
 
     @cached_property
+    def treatment_model(self) -> Formula | None:
+        """The parts of ``propensity``. Its outcome is the treatment."""
+        if self.parameters.propensity is None:
+            return None
+        formula = _expand_once(self.parameters.propensity, ())
+        return replace(formula, outcome=as_groups(formula.outcome))
+
+    @cached_property
+    def modelled(self) -> tuple[Node, ...]:
+        """The variables of the formula, and then those of the treatment's model."""
+        of_treatment = self.treatment_model.variables if self.treatment_model else ()
+        return distinct([*self.formula.variables, *of_treatment])
+
+    @cached_property
     def described(self) -> tuple[Node, ...]:
         """The variables that ``describe`` names."""
         return distinct(map(self.parameters.variable, self.parameters.describe))
@@ -318,7 +334,7 @@ class Selection:
     @cached_property
     def computed_descriptions(self) -> tuple[Node, ...]:
         """The computed variables that are summed although the model lacks them, such as a derived ``by``."""
-        modelled = {variable.key for variable in self.formula.variables}
+        modelled = {variable.key for variable in self.modelled}
         return tuple(node for node in self.variables if node.kind == "Call" and node.key not in modelled)
 
     @property
@@ -329,16 +345,16 @@ class Selection:
     @cached_property
     def required(self) -> tuple[Node, ...]:
         """The expressions in which a missing value leaves out the row. As in R, that includes ``x`` in ``. - x``."""
-        return distinct([*self.formula.variables, self.formula.cluster, *self.formula.removed])
+        return distinct([*self.modelled, self.formula.cluster, *self.formula.removed])
 
     @cached_property
     def variables(self) -> tuple[Node, ...]:
         """The variables of the formula, then each column that they read or that Table 1 describes."""
-        columns = (node for variable in self.formula.variables for node in variable.walk() if node.kind == "Column")
-        derived = (node for variable in self.formula.variables for node in visible_columns(variable))
+        columns = (node for variable in self.modelled for node in variable.walk() if node.kind == "Column")
+        derived = (node for variable in self.modelled for node in visible_columns(variable))
         further = distinct([self.by, *self.described, *derived])
         inputs = (node for variable in further for node in variable.walk() if node.kind == "Column")
-        return distinct([*self.formula.variables, *columns, *further, *inputs])
+        return distinct([*self.modelled, *columns, *further, *inputs])
 
     @cached_property
     def surveyed(self) -> frozenset[str]:
@@ -365,6 +381,8 @@ class Selection:
         trees = (self.parameters.formula, *self.variables)
         factors = (node for tree in trees for node in tree.walk() if functions.has_levels(node))
         nodes = [*factors, *self.formula.strata, self.by]
+        if self.treatment_model:
+            nodes.append(self.treatment_model.outcome)
         if self.has_coded_outcome:
             nodes.append(self.formula.outcome)
         # That is x for factor(x), but no column for factor(x > 0).
@@ -374,6 +392,8 @@ class Selection:
     def plain(self) -> frozenset[str]:
         """The columns that are in the model as they are, so that their own kind decides how they are coded."""
         variables = [variable for term in self.formula.terms for variable in term]
+        if self.treatment_model:
+            variables += [variable for term in self.treatment_model.terms for variable in term]
         if not self.has_coded_outcome:
             variables.append(self.formula.outcome)
         nodes = map(functions.unwrapped, variables)  # without parentheses and I()

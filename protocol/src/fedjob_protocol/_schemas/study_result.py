@@ -14,6 +14,9 @@ from typing import Final, Literal
 
 from pydantic import Field
 
+from fedjob_protocol._schemas.study_propensity import Propensity
+from fedjob_protocol._schemas.study_terms import Effect as Effect  # noqa: PLC0414 - exported
+from fedjob_protocol._schemas.study_terms import Part as Part  # noqa: PLC0414 - exported
 from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol.wire import Answer, Line, is_absent
 
@@ -30,20 +33,6 @@ def with_site_names(text: str, name: Callable[[int], str]) -> str:
     return _SITE.sub(lambda match: name(int(match[1])), text)
 
 
-class Part(Answer):
-    """A variable within a coefficient."""
-
-    variable: Line
-    """A column's name, or an expression."""
-    column: Line | None = None
-    """The key of the column whose own values it has."""
-    level: Line | None = None
-    reference: Line | None = None
-    """The level that `level` is compared with."""
-    basis: int | None = None
-    """The function of a spline, from 1."""
-
-
 def term_name(parts: Sequence[Part]) -> str:
     """Return the name of a coefficient, such as ``arm=b:age``."""
     return ":".join(map(_part_name, parts)) or INTERCEPT
@@ -56,16 +45,6 @@ def _part_name(part: Part) -> str:
     if part.level is not None:
         name += f"={part.level}"
     return name
-
-
-class Effect(Answer):
-    """An estimate on the scale of the linear predictor, or the reason why there is none."""
-
-    estimate: float | None = None
-    standard_error: float | None = None
-    degrees_of_freedom: int | None = None
-    """The degrees of freedom of Student's t; ``None`` if the estimate is taken as normal."""
-    reason: Line | None = None
 
 
 class Coefficient(Answer):
@@ -178,7 +157,7 @@ class SurvivalPoint(Answer):
     time: float
     survival: float
     standard_error: float | None = None
-    """Greenwood's."""
+    """Greenwood's, or a robust one if the rows have weights."""
     low: float | None = None
     high: float | None = None
     at_risk: int
@@ -259,6 +238,7 @@ class StudyResult(Answer):
     baseline: TableOne | None = None
     survival: Survival | None = None
     heterogeneity: tuple[Heterogeneity, ...] = ()
+    propensity: Propensity | None = Field(default=None, exclude_if=is_absent)
     warnings: tuple[Line, ...] = ()
     notes: tuple[Line, ...] = ()
     """Limits of the results, such as the parts that a site's policy rules out."""

@@ -202,7 +202,7 @@ def _subset(condition: Node | None, columns: Mapping[str, Values]) -> Any:
 def _check_values(selection: Selection, values: Mapping[str, Values]) -> None:
     """Refuse infinite numbers and negative times."""
     formula = selection.formula
-    for variable in formula.variables:
+    for variable in selection.modelled:
         analysed = values[variable.key]
         if analysed.kind != "Category" and np.isinf(analysed.numbers(variable)).any():
             remedy = "leave them out with a subset, or change the term, as in log(x + 1)"

@@ -27,6 +27,8 @@ _ROUNDING: Final = 1e-9
 
 def has_small_arm(frame: Frame, rows: WeightedRows) -> bool:
     """Return whether a few patients carry the weight of an arm. An arm without any row shows nobody."""
+    if frame.consent.clearance and frame.consent.clearance.is_exception:  # a person has allowed small groups
+        return False
     return _has_small_group(frame, rows.weights, rows.is_treated.astype(np.int64), frame.consent.min_cell)
 
 

@@ -17,7 +17,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.terms import expand
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, Sum
 from fedjob_workloads._studies.consent.rules import ALLOW
@@ -37,9 +36,10 @@ _SMALL_STEP: Final = f"weighted sums by time would show a few patients of some s
 
 def weights_of(view: View) -> "PropensityWeights | None":
     """Return the weights of a study; ``None`` if it has none."""
-    if view.parameters.propensity is None:
+    formula = view.selection.treatment_model
+    if formula is None:
         return None
-    return PropensityWeights(view, TreatmentModel(view, expand(view.parameters.propensity)))
+    return PropensityWeights(view, TreatmentModel(view, formula))
 
 
 @dataclass(frozen=True)

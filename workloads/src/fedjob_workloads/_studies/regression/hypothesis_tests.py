@@ -24,7 +24,7 @@ def f_test(name: str, statistic: float, degrees: int, residual: int) -> Hypothes
 
 def chi_squared_test(
     name: str,
-    method: Literal["LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ"],
+    method: Literal["LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ", "Gray"],
     statistic: float,
     degrees: int,
 ) -> HypothesisTest:

@@ -223,7 +223,7 @@ def _cleared_flow(frame: Frame, clearance: Clearance) -> dict[str, Any]:
 
 def _analysed_keys(selection: Selection) -> set[str]:
     """Return the keys of the model's variables and of ``by``. All other variables are only described in Table 1."""
-    return {node.key for node in (*selection.formula.variables, selection.by) if node}
+    return {node.key for node in (*selection.modelled, selection.by) if node}
 
 
 def _level_counts(frame: Frame, node: Node, levels: Levels) -> Any:

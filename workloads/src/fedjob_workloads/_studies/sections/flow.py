@@ -83,7 +83,7 @@ class FlowSection(Section):
     def _unexpected_exclusions(self) -> Iterator[str]:
         """Warn of rows that are left out although the model's columns have values in them."""
         view = self.view
-        used = {node.key for node in (*view.formula.variables, view.formula.cluster) if node}
+        used = {node.key for node in (*view.selection.modelled, view.formula.cluster) if node}
         missing_counts, undefined_counts = view.counts["gaps"]  # log(-1) is undefined, and counts as missing too
         for node, missing, undefined in zip(view.selection.required, missing_counts, undefined_counts, strict=True):
             if undefined and view.formula.start and node == view.formula.time:

@@ -6,6 +6,7 @@ found. They then use any kind through the interface `Model`.
 
 from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
 from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
+from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.ordinal import OrdinalModel
@@ -17,12 +18,12 @@ from fedjob_workloads._studies.survival.cox import CoxModel
 def model_of(view: View) -> Model:
     """Return the kind of regression for a study's formula and outcome."""
     if view.outcome.model == COX:
-        return CoxModel(view)
+        return CoxModel(view, weights_of(view))
 
     if view.outcome.model == ORDINAL:
         return OrdinalModel(view)
     if view.formula.has_random_intercept:
         return LinearMixedModel(view) if view.outcome.model == "linear" else LogisticMixedModel(view)
     if view.formula.has_site_intercepts:
-        return StratifiedModel(view)
-    return GlmModel(view)
+        return StratifiedModel(view, weights_of(view))
+    return GlmModel(view, weights_of(view))

@@ -9,6 +9,7 @@ from typing import Final
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.heterogeneity import HeterogeneitySection
+from fedjob_workloads._studies.sections.propensity import PropensitySection
 from fedjob_workloads._studies.sections.regression import RegressionSection
 from fedjob_workloads._studies.sections.survival import SurvivalSection
 from fedjob_workloads._studies.sections.table_one import TableOneSection
@@ -16,6 +17,7 @@ from fedjob_workloads._studies.sections.table_one import TableOneSection
 SECTIONS: Final[tuple[type[Section], ...]] = (
     FlowSection,
     TableOneSection,
+    PropensitySection,
     RegressionSection,
     SurvivalSection,
     HeterogeneitySection,

@@ -3,7 +3,8 @@
 It applies if the formula has ``Surv()``. Once the sites have summarised their follow-up, it asks for the *event times*
 of all sites, and then for a *life table*: the events and the rows at risk at each of these times, in each group of the
 parameter ``by``. That gives Kaplan-Meier curves and the log-rank test. After the main fit, one more task tests whether
-the hazards are proportional. Whatever a site's policy rules out is left out with a note.
+the hazards are proportional. Whatever a site's policy rules out is left out with a note. With propensity weights,
+the curves are weighted, and there is neither test.
 
 A *task* is a computation over several rounds. The *view* has the formula, and each task's results as its *memory*.
 """
@@ -22,8 +23,10 @@ from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, Surv
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
+from fedjob_workloads._studies.propensity.curves import WeightedLifeTable
+from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
-from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.task import DONE, Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
@@ -57,8 +60,8 @@ class SurvivalSection(Section):
             problem = "the hazard ratios grow without limit: the terms predict the order of the events (separation)"
             raise AlgorithmError(f"{problem}; use fewer, none that follows from the time, and look for extreme values")
         tasks = {
-            EVENT_TIMES: None if self._obstacle_to_curves else self._model.event_times,
-            LIFE_TABLE: self._life_table,
+            EVENT_TIMES: None if self.obstacle_to_curves else self._model.event_times,
+            LIFE_TABLE: self.life_table,
             PROPORTIONALITY: self._proportionality,
         }
         return {name: task for name, task in tasks.items() if task}
@@ -105,14 +108,14 @@ class SurvivalSection(Section):
             yield "as in R, the test of proportional hazards ignores the clusters"
         if self._curves:
             yield from self._curve_notes()
-        else:
-            reason = self._obstacle_to_curves or "the events have too many different times; set timeGrid, or widen it"
+        elif not self.view.parameters.competing:
+            reason = self.obstacle_to_curves or "the events have too many different times; set timeGrid, or widen it"
             yield f"there are no survival curves and no log-rank test: {reason}"
 
     def _curve_notes(self) -> Iterator[str]:
         formula = self.view.formula
         by = self.view.selection.by
-        if by and not self._levels:
+        if by and not self.levels:
             if self._any_site_reports("small-group"):
                 reason = "a group is too small at a site"
             else:
@@ -120,6 +123,8 @@ class SurvivalSection(Section):
             yield f"the survival curve is not split by {by.text}: {reason}"
         if self._points_by_group.sum() > sum(len(curve.points) for curve in self._curves):
             yield "the curves keep only some of their points, but medians and tests use all; timeGrid gives fewer times"
+        if self._model.weights:  # their errors allow for clusters, and there is no test
+            return
         knows_patients = formula.cluster and formula.cluster.columns  # cluster(id), as opposed to cluster(.site)
         if formula.start and not knows_patients:
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
@@ -145,19 +150,19 @@ class SurvivalSection(Section):
 
     @cached_property
     def _model(self) -> CoxModel:
-        return CoxModel(self.view)
+        return CoxModel(self.view, weights_of(self.view))
 
     @property
-    def _obstacle_to_curves(self) -> str | None:
+    def obstacle_to_curves(self) -> str | None:
         """The reason why the sites are not asked for curves, if there is one."""
         if self._any_site_reports("recurs"):
             return "patients stay at risk after an event; for the time to the first one, select its rows with a subset"
         if not self._model.may_sum_by_time:
             return f"a site does not allow sums by the time of each event; {USE_GRID}, or {ALLOW}"
-        return None
+        return self._model.weights.obstacle_to_times if self._model.weights else None
 
     @cached_property
-    def _levels(self) -> Levels:
+    def levels(self) -> Levels:
         """The groups that get a curve each; empty if there is one curve for all rows."""
         by = self.view.selection.by
         if by is None or self._any_site_reports("small-group"):
@@ -166,14 +171,17 @@ class SurvivalSection(Section):
         return levels if len(levels) <= MAX_CURVES else ()
 
     @cached_property
-    def _life_table(self) -> LifeTable | None:
+    def life_table(self) -> LifeTable | None:
         """The task that counts for the curves, once the event times are known and if an upload can hold its sums."""
-        if self._obstacle_to_curves:
+        if self.obstacle_to_curves or self.view.parameters.competing:
             return None
         timeline = self._model.event_times.timeline
-        if timeline is None:
+        weights = self._model.weights
+        if timeline is None or (weights and not weights.is_ready):
             return None
-        table = LifeTable(self.view, timeline, self._levels)
+        table = LifeTable(self.view, timeline, self.levels)
+        if weights:
+            table = WeightedLifeTable(self.view, timeline, self.levels, weights)
         size = sum(np.prod(total.shape) for total in table.ask(memory={}).values())
         return table if size <= MAX_EXACT else None
 
@@ -184,23 +192,26 @@ class SurvivalSection(Section):
 
     @cached_property
     def _curves(self) -> tuple[SurvivalCurve, ...]:
-        if self._life_table is None:
+        if self.life_table is None:
             return ()
-        groups = self._levels or (None,)  # None stands for all rows
+        groups = self.levels or (None,)  # None stands for all rows
         memory = self.view.memory(LIFE_TABLE)
         most_points = self._most_points(len(groups))
         curves = []
         for position, group in enumerate(groups):
-            counts = {name: memory[name][position] for name in self._life_table.ask(memory={})}
-            curves.append(survival_curve(group, self._life_table.times, counts, most_points))
+            counts = {name: by_group[position] for name, by_group in memory.items() if name not in (DONE, "ticks")}
+            curves.append(survival_curve(group, self.life_table.times, counts, most_points))
         return tuple(curves)
 
     def _most_points(self, groups: int) -> int:
         """Return the highest limit on the points of each curve with which all results fit into their record."""
         # A coefficient takes as many bytes as about five points, and a cell of Table 1 as one.
         coefficients = len(self.view.design)
+        if self._model.weights:  # each also has a line of balance
+            coefficients += 2 * self._model.weights.coefficient_count
         table_cells = len(self.view.selection.variables) * (groups + 2)
         room = max(MAX_POINTS - 5 * coefficients - table_cells, 200)
+        room = max(int(self.view.room * room), 2 * groups)
         # With curves of 50 and 400 points and room for 200, the limit is 150: the short curve keeps all its points.
         limits = np.arange(1, room + 1)
         total_by_limit = np.minimum.outer(limits, self._points_by_group).sum(axis=1)
@@ -209,7 +220,7 @@ class SurvivalSection(Section):
     @cached_property
     def _log_rank(self) -> HypothesisTest | None:
         by = self.view.parameters.by
-        if not by or len(self._curves) < 2:
+        if not by or len(self._curves) < 2 or self._model.weights:
             return None
         counts = self.view.memory(LIFE_TABLE)
         return log_rank(by, counts["events"], counts["at-risk"])
@@ -218,7 +229,7 @@ class SurvivalSection(Section):
     def _proportionality(self) -> Proportionality | None:
         """The task that tests for proportional hazards, once the main fit has converged."""
         view = self.view
-        if not has_converged(view.memory(MAIN)) or not view.formula.terms:
+        if not has_converged(view.memory(MAIN)) or not view.formula.terms or self._model.weights:
             return None
         typical_time = float(view.memory(FOLLOW_UP)["time"]) or 1.0
         likelihood = replace(self._model.likelihood(view.design), typical_time=typical_time)

@@ -56,11 +56,11 @@ class CoxModel(Model):
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
         is_robust = is_robust or self.weights is not None
-        return _CoxFit(self.likelihood(design, is_robust=is_robust), self.view.rows, is_robust)
+        return CoxFit(self.likelihood(design, is_robust=is_robust), self.view.rows, is_robust)
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        return _CoxFit(self._within_sites(design), self.view.rows, is_robust=self.weights is not None)
+        return CoxFit(self._within_sites(design), self.view.rows, is_robust=self.weights is not None)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:
@@ -99,7 +99,7 @@ class CoxModel(Model):
         return WithinSites(design=design, weights=self.weights, outcome=self.view.outcome, grid=grid)
 
 
-class _CoxFit(NewtonFit):
+class CoxFit(NewtonFit):
     """Gives up after `MAX_OVERFLOWS`, since evaluations near that edge take several rounds each."""
 
     @override

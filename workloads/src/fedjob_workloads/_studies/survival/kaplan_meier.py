@@ -36,9 +36,7 @@ def survival_curve(group: str | None, times: Floats, counts: Memory, most_points
     times = times[has_event]
     events = counts["events"][has_event]
     at_risk = counts["at-risk"][has_event]
-    survival = np.cumprod(1 - events / at_risk)
-    survivors = np.where(at_risk > events, at_risk - events, np.nan)  # a survival of 0 has no interval
-    log_error = np.sqrt(np.cumsum(events / (at_risk * survivors)))
+    survival, log_error = survival_at_events(counts)
     z = critical_value(degrees=None)  # 1.96, of the normal distribution
     spread = np.exp(z * log_error)
     low = survival / spread
@@ -48,10 +46,10 @@ def survival_curve(group: str | None, times: Floats, counts: Memory, most_points
     points = (
         SurvivalPoint(
             time=plain_time(times[position]),
-            survival=_rounded(survival[position]) or 0.0,
-            standard_error=_rounded(survival[position] * log_error[position]),
-            low=_rounded(low[position]),
-            high=_rounded(high[position]),
+            survival=rounded(survival[position]) or 0.0,
+            standard_error=rounded(survival[position] * log_error[position]),
+            low=rounded(low[position]),
+            high=rounded(high[position]),
             at_risk=int(at_risk[position]),
             events=int(new_events),
         )
@@ -61,12 +59,26 @@ def survival_curve(group: str | None, times: Floats, counts: Memory, most_points
         group=group,
         events=int(events.sum()),
         time_at_risk=float(counts["time-at-risk"]),
-        median=_median(times, survival),
-        median_low=_median(times, low),
-        median_high=_median(times, high),
+        median=median_of(times, survival),
+        median_low=median_of(times, low),
+        median_high=median_of(times, high),
         points=tuple(points),
         at_risk=tuple(map(int, counts["at-ticks"])),
     )
+
+
+def survival_at_events(counts: Memory) -> tuple[Floats, Floats]:
+    """Return one group's survival at each of its events, and the error of its logarithm; weighted, if the rows are."""
+    has_event = counts["events"] > 0
+    events = counts["events"][has_event]
+    at_risk = counts["at-risk"][has_event]
+    has_survivors = at_risk > events  # a survival of 0 has no interval
+    if "weighted-events" not in counts:
+        survivors = np.where(has_survivors, at_risk - events, np.nan)
+        return np.cumprod(1 - events / at_risk), np.sqrt(np.cumsum(events / (at_risk * survivors)))
+    hazards = counts["weighted-events"][has_event] / counts["weighted-at-risk"][has_event]
+    log_variance = np.where(has_survivors, counts["log-variance"][has_event], np.nan)
+    return np.cumprod(np.where(has_survivors, 1 - hazards, 0)), np.sqrt(log_variance)
 
 
 def log_rank(name: str, events: Floats, at_risk: Floats) -> HypothesisTest | None:
@@ -97,12 +109,12 @@ def plain_time(time: float) -> float:
     return float(f"{time:.15g}")
 
 
-def _rounded(value: float) -> float | None:
+def rounded(value: float) -> float | None:
     """Round a probability to ten digits, which leaves room for more points in the results."""
     return None if math.isnan(value) else float(f"{value:.10g}")
 
 
-def _median(times: Floats, values: Any) -> float | None:
+def median_of(times: Floats, values: Any) -> float | None:
     """Return the first time at or below one half; the middle, if the curve rests at one half and then falls."""
     reached = np.flatnonzero(values < 0.5 + _NEARLY_HALF)
     if not len(reached):

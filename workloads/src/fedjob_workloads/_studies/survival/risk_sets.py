@@ -108,7 +108,7 @@ class RiskSets:
         # The highest bit in which the ends of a range differ gives the width that puts them into neighbouring blocks.
         # For 2 and 5, or 010 and 101, it is the third: the level is 3, and the width 4. An empty range gets -1.
         levels = np.where(first <= last, _bit_lengths(first ^ last), -1)
-        for level in range(levels.max() + 1):
+        for level in range(levels.max(initial=-1) + 1):
             rows = np.flatnonzero(levels == level)
             width = 1 << max(level - 1, 0)
             self._runs += _runs(rows, first[rows], width, _FORWARD)
