@@ -1,6 +1,6 @@
 """Refuse the usual slips in a call of `fedjob.fit`, in the words of that call and not of a manifest."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Final
 
@@ -10,6 +10,7 @@ from fedjob._errors import UsageError
 from fedjob_operator._api.problems import field_names
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.requests import MAX_EXCEPTION
+from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import TABLE
@@ -24,15 +25,16 @@ _ONLY_FOR_FILES: Final = {
 }
 
 
-def check_arguments(formula: object, parameter_names: Iterable[str]) -> None:
+def check_arguments(formula: object, parameters: Mapping[str, object]) -> None:
     """Raise `UsageError` if the formula is no text, or a keyword is no parameter of studies or tables."""
     if formula is not None and not isinstance(formula, str):
         example = 'fit("ill ~ age", ["north.csv", "south.csv"])'
         raise UsageError(f"the first argument must be the formula, but is a {type(formula).__name__}; write {example}")
-    _check_names(parameter_names, _COMMON)
+    check_methods(formula, parameters)
+    _check_names(parameters, _COMMON)
 
 
-def check_project_arguments(formula: object, parameter_names: Collection[str], exception: object) -> None:
+def check_project_arguments(formula: object, parameters: Mapping[str, object], exception: object) -> None:
     """Raise `UsageError` for such slips in a call of `Project.fit`."""
     if formula is not None and not isinstance(formula, str):
         example = 'fit("ill ~ age")'
@@ -40,11 +42,18 @@ def check_project_arguments(formula: object, parameter_names: Collection[str], e
     is_reason = isinstance(exception, str) and bool(exception.strip()) and len(exception) <= MAX_EXCEPTION
     if exception is not None and not is_reason:
         raise UsageError(f"exception must tell the stewards your reason; write up to {MAX_EXCEPTION} characters")
-    for name in parameter_names:
+    for name in parameters:
         if name in _ONLY_FOR_FILES or name in FederatedJobSpec.model_fields:
             why = _ONLY_FOR_FILES.get(name, "the project sets the job's other fields")
             raise UsageError(f"a project's fit has no argument {name}, since {why}; omit it")
-    _check_names(parameter_names, _COMMON_IN_PROJECT)
+    check_methods(formula, parameters)
+    _check_names(parameters, _COMMON_IN_PROJECT)
+
+
+def check_methods(formula: object, parameters: Mapping[str, object]) -> None:
+    """Raise `UsageError` if the arguments of a study ask for a method that does not exist, such as matching."""
+    if formula is not None and (refusal := refusal_of_settings(parameters)):
+        raise UsageError(refusal)
 
 
 def _check_names(parameter_names: Iterable[str], common: Sequence[str]) -> None:

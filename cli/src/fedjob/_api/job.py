@@ -20,6 +20,7 @@ from typing_extensions import override
 
 from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, patterns_of, plan_of
 from fedjob._api.display import bullets, folded, heading
+from fedjob._api.fit_arguments import check_methods
 from fedjob._api.records import Records
 from fedjob._api.run import Run, launch, start_of
 from fedjob._api.trainers import locate, locate_strategy
@@ -85,6 +86,7 @@ def _table_parameters(parameters: Mapping[str, Any]) -> dict[str, Any]:
 def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the parameters of the tables, and those of the study."""
     _refuse_fields(parameters, "tables")
+    check_methods(parameters.get("formula"), parameters)
     data = _table_parameters(as_in_manifest(parameters))
     of_study = {*field_names(StudyParameters)} - {"positive"}  # tables have a parameter of that name too
     study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}

@@ -17,6 +17,7 @@ from itertools import pairwise, product
 from typing import Final, TypeAlias
 
 from fedjob_protocol._formula.tree import DOT, PRECEDENCE, SITE, FormulaError, Node, call_of
+from fedjob_protocol._formula.unsupported import refusal_of_word
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, key_among, name_key, value_key
 from fedjob_protocol._tables.preparation import OTHER
@@ -96,7 +97,8 @@ def bound(call: Node) -> dict[str, Node]:
 def check(node: Node, *, is_term: bool = False) -> None:
     """Raise `FormulaError` unless an expression can be computed row by row. ``is_term``: it is not inside another."""
     if node.is_constant(SITE, DOT):
-        raise FormulaError(f"{node.name} stands inside an expression; use it only as a term")
+        uses = "as a term, or in the subset" if node.name == SITE else "as a term"
+        raise FormulaError(f"{node.name} stands inside an expression; use it only {uses}")
     if node.kind != "Call":
         return
     if node.is_call("ns") and not is_term:
@@ -128,6 +130,8 @@ def operands(call: Node) -> list[Node]:
     if call.name in _ROW_OPERATORS:
         return [*call.arguments]
     if call.name not in SIGNATURES:
+        if refusal := refusal_of_word(call.name):
+            raise FormulaError(f"{call.text[:200]}: {refusal}")
         known = ", ".join(sorted(SIGNATURES.keys() - {"("}))
         raise _refusal(call, f"{call.name} cannot be used here", f"the functions are {known}")
     arguments = bound(call)
@@ -421,3 +425,14 @@ def is_plain(variable: Node) -> bool:
 def uncoded(variable: Node) -> Node:
     """Return a variable without the functions that only code it: ``arm`` for ``relevel(factor(arm), "b")``."""
     return uncoded(bound(variable)["x"]) if variable.is_call(*WRAPPERS, *FACTORS, "relevel") else variable
+
+
+def is_form_of(variable: Node, treatment: Node | None) -> bool:
+    """Return whether a variable has the groups of a treatment: ``factor(arm)`` has those of ``arm``."""
+    if treatment is None:
+        return False
+    if treatment.is_call(*WRAPPERS, "relevel") or _is_bare_factor(treatment):
+        return is_form_of(variable, bound(treatment)["x"])
+    while variable.key != treatment.key and variable.is_call(*WRAPPERS, *FACTORS, "relevel"):
+        variable = bound(variable)["x"]
+    return variable.key == treatment.key

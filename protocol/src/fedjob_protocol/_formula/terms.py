@@ -21,6 +21,7 @@ from typing import Final, TypeAlias
 from fedjob_protocol._formula.derived import as_groups
 from fedjob_protocol._formula.functions import bound, check
 from fedjob_protocol._formula.tree import DOT, SITE, FormulaError, Node, column
+from fedjob_protocol._formula.unsupported import RANDOM_EFFECTS
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 
 Term: TypeAlias = tuple[Node, ...]
@@ -170,7 +171,7 @@ def _check_variable(node: Node, *, is_term: bool = False) -> None:
 def _check_special(call: Node) -> None:
     if call.is_call("|"):
         if call.text != f"1 | {SITE}":
-            raise FormulaError(f"{call.text}: the only random effect is (1 | .site); for patients, use cluster(id)")
+            raise FormulaError(f"{call.text}: {RANDOM_EFFECTS}")
         return
     if call.is_call("strata") and any(call.keywords):
         raise FormulaError(f"{call.text}: strata takes only variables; remove the named arguments")

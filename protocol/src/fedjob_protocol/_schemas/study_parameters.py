@@ -28,6 +28,7 @@ from fedjob_protocol._formula.derived import as_groups, resolved, visible_column
 from fedjob_protocol._formula.parser import parse, verified
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
+from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
 from fedjob_protocol._schemas.study_derived import Derived, Expression, grouping
 from fedjob_protocol._schemas.study_plan import (
@@ -124,7 +125,11 @@ class StudyParameters(Message):
     @model_validator(mode="before")
     @classmethod
     def _with_lists(cls, settings: object) -> object:
-        return as_in_manifest(settings) if isinstance(settings, Mapping) else settings
+        if not isinstance(settings, Mapping):
+            return settings
+        if refusal := refusal_of_settings(settings):
+            raise ValueError(refusal)
+        return as_in_manifest(settings)
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
@@ -264,6 +269,8 @@ class FurtherModel(StudyParameters):
 def _own_settings(entry: PlanEntry, derived: Derived) -> dict[str, Any]:
     """Return the settings that a further model states, with its formula and subset parsed."""
     settings = entry.settings
+    if refusal := refusal_of_settings(settings):
+        raise ValueError(refusal)
     known = [name for name in map(to_camel, StudyParameters.model_fields) if name not in OF_WHOLE_PLAN]
     for name in (*settings, *entry.without):
         if name in OF_WHOLE_PLAN:

@@ -85,6 +85,8 @@ class Regression(Answer):
     residual_deviation: float | None = None
     site_deviation: float | None = None
     """The standard deviation of the random intercepts."""
+    theta: Effect | None = Field(default=None, exclude_if=is_absent)
+    """In a negative binomial model, a count with the mean m has the variance m + m² / theta."""
     thresholds: dict[Line, Effect] = Field(default={})
     """The thresholds of an ordinal model, by names such as ``1|2``."""
     tests: tuple[HypothesisTest, ...] = ()

@@ -207,6 +207,9 @@ def _check_values(selection: Selection, values: Mapping[str, Values]) -> None:
         if analysed.kind != "Category" and np.isinf(analysed.numbers(variable)).any():
             remedy = "leave them out with a subset, or change the term, as in log(x + 1)"
             raise FormulaError(f"{variable.text} is infinite in some rows; {remedy}")
+    for variable in selection.computed_descriptions:
+        if np.isinf(values[variable.key].data).any():
+            raise FormulaError(f"{variable.text} is infinite in some rows; use a subset, or change its definition")
     for time in filter(None, (formula.start, formula.time)):
         if (values[time.key].numbers(time) < 0).any():
             raise FormulaError(f"the time {time.text} is negative in some rows; correct them, or use a subset")

@@ -21,7 +21,7 @@ from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, Selection
+from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL, ORDINAL, Selection
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES
@@ -42,6 +42,11 @@ class Outcome:
     events: Levels = ()
     """The levels that count as 1, while the others count as 0."""
 
+    @property
+    def family(self) -> str:
+        """The built-in model with the same link and the same range of outcomes."""
+        return family_name(self.model)
+
     def values(self, frame: Frame) -> Floats:
         """Return each row's outcome: its number, 1 or 0 for an event, or in an ordinal model its level's position."""
         if not self.levels:
@@ -53,6 +58,11 @@ class Outcome:
             return np.asarray(by_level.astype(float)[level_of_row])
 
         return frame.once(self, by_row)  # cached for later rounds
+
+
+def family_name(model: str | None) -> str:
+    """Return the name under which the registry has a model's link and range."""
+    return "poisson" if model == NEGATIVE_BINOMIAL else model or ""
 
 
 def outcome_codes(frame: Frame) -> Floats:
@@ -76,7 +86,8 @@ def pooled_code_sums(frame: Frame) -> tuple[Floats, Floats]:
     flags = outcome_codes(frame)
     is_number = values.kind == "Number"
     flags[:3] = (is_number, 0, 0)
-    if model_traits(frame.selection.parameters.model).minimum != 0:  # only counts must be whole and not negative
+    traits = model_traits(family_name(frame.selection.parameters.model))
+    if traits.minimum != 0:  # only counts must be whole and not negative
         flags[OUTCOME_CODES.index("negative") :] = 0
     y = values.data if is_number else np.zeros(0)
     return flags, np.array([y.sum(), y @ y])
@@ -102,6 +113,9 @@ def outcome_of(selection: Selection, levels: Levels | None, codes: Collection[st
     model = COX if selection.formula.time else selection.parameters.model
     if model == ORDINAL:
         return _ordinal(variable, levels)
+    if model == NEGATIVE_BINOMIAL and (levels is not None or "fraction" in codes or set(codes) == {"0", "1"}):
+        problem = f"the model negbin needs counts, but the outcome {variable.text} has fractions or categories"
+        raise FormulaError(f"{problem}; use the model poisson, and set robust")
     if levels is not None:
         return Outcome(variable, model or "logistic", levels, _events(selection, levels))
     is_binary = set(codes) == {"0", "1"}
@@ -115,7 +129,7 @@ def outcome_of(selection: Selection, levels: Levels | None, codes: Collection[st
 def _check_numeric(variable: Node, model: str | None, codes: Collection[str]) -> None:
     """Refuse an outcome whose numbers cannot be taken as measurements or counts."""
     name = f"the outcome {variable.text}"
-    traits = model_traits(model)
+    traits = model_traits(family_name(model))
     has_only_codes = "other" not in codes
     if has_only_codes and len(codes) == 1:
         raise FormulaError(f"{name} has one value in all rows, so there is nothing to estimate; check the subset")

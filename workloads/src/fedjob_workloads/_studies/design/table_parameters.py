@@ -7,6 +7,8 @@ out would be ignored. The operator refuses them in a manifest, and a site refuse
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from fedjob_protocol._formula.unsupported import IMPUTATION
+
 _FOR_PREDICTIONS: Final = (
     "label",
     "time",
@@ -29,6 +31,8 @@ def contradictions(parameters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         value = parameters.get(name)
         if value is not None and value != _HARMLESS.get(name):
             remedy = "move it to strategy.parameters" if name == "positive" else "remove it"
+            if name == "missing":
+                remedy += f" ({IMPUTATION})"
             yield name, f"a formula names the outcome and uses all complete rows; {remedy}"
     if parameters.get("user") is not None:  # the column by which one file is divided among clients
         yield "user", "does not work with a formula; remove it, and give each site a file of its own"

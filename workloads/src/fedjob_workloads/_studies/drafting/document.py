@@ -18,7 +18,7 @@ from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
-from fedjob_protocol._formula.functions import is_plain
+from fedjob_protocol._formula.functions import is_form_of
 from fedjob_protocol._schemas.study_parameters import ORDINAL, STUDY, StudyParameters
 
 ROUNDS: Final = 1000
@@ -87,9 +87,7 @@ def has_single_effect(study: StudyParameters) -> bool:
     if len(variables) != 1:
         return False
     (variable,) = variables
-    if variable.key == by.key:
-        return True
-    return is_plain(by) and is_plain(variable)  # factor(arm) is still the effect of arm, but log(dose) not that of dose
+    return is_form_of(variable, by)
 
 
 def _has_ordered_outcome(study: StudyParameters) -> bool:

@@ -123,6 +123,8 @@ class Estimates:
     residual_deviation: float | None = None
     site_deviation: float | None = None
     """The standard deviation of the random intercepts."""
+    theta: Effect | None = None
+    """The shape of a negative binomial distribution."""
     clusters: int | None = None
 
     def effect(self, position: int) -> Effect:

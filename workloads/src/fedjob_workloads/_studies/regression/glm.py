@@ -56,7 +56,7 @@ class GlmModel(Model):
             return {}
         if self.view.clearance:
             is_model_of_counts = traits.minimum == 0 and not traits.is_binary
-            return {START: _PooledRate(design, self.view.outcome)} if is_model_of_counts else {}
+            return {START: PooledRate(design, self.view.outcome)} if is_model_of_counts else {}
         return {START: _FirstIntercept(design, self.view.outcome)}
 
     @override
@@ -197,8 +197,8 @@ class _FirstIntercept(Task):
 
 
 @dataclass(frozen=True)
-class _PooledRate(Task):
-    """Finds the first intercept of a Poisson model in a project, where no sum may depend on a site's own rate."""
+class PooledRate(Task):
+    """Finds the first intercept of a model of counts. No sum depends on a site's own rate, as a project requires."""
 
     design: Design
     outcome: Outcome

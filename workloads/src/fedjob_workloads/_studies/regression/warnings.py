@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.functions import uncoded
 from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
@@ -63,7 +64,8 @@ def _dispersion(view: View, regression: Regression) -> Iterator[str]:
     elif "fraction" in view.codes:
         yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
     elif not is_binary and is_overdispersed:
-        yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
+        remedy = "set robust, or use the model negbin"
+        yield f"the counts vary more than the model assumes, so the intervals are too narrow; {remedy}"
 
 
 def _separation(view: View, regression: Regression) -> Iterator[str]:
@@ -97,10 +99,10 @@ def _confounding(view: View, regression: Regression) -> Iterator[str]:
         remedy += ", or .site to propensity"
     if changes := [*filter(None, map(_change_within_sites, regression.coefficients))]:
         yield f"the site confounds the model: within sites, the coefficient of {shortened(changes, 4)}; {remedy}"
-    treatment_columns = view.selection.by.columns if view.selection.by else frozenset()
-    for coefficient in regression.coefficients:
+    by = view.selection.by
+    for column, coefficient in zip(view.design.columns, regression.coefficients, strict=True):
         is_lost = coefficient.within_sites and coefficient.within_sites.reason and not coefficient.adjusted.reason
-        is_treatment = len(coefficient.parts) == 1 and coefficient.parts[0].column in treatment_columns
+        is_treatment = by is not None and [uncoded(variable).key for variable in column.term] == [uncoded(by).key]
         if is_lost and is_treatment:
             yield f"{term_name(coefficient.parts)} has no estimate within sites, so its effect may be that of the sites"
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import is_plain
+from fedjob_protocol._formula.functions import is_form_of
 from fedjob_protocol._numerics.distributions import ALPHA
 from fedjob_protocol._schemas.study_result import Heterogeneity, site_level, term_name
 from fedjob_workloads._studies.design.model_matrix import Column, Design
@@ -89,7 +89,7 @@ class HeterogeneitySection(Section):
             return f"{by} is no term of the formula; add it"
         if any(len(term) > 1 for term in terms):
             return f"{by} is in an interaction, so it has no single effect; remove that, or use a subset"
-        if len(terms) > 1 or not all(is_plain(term[0]) for term in terms):
+        if len(terms) > 1 or not all(is_form_of(term[0], view.selection.by) for term in terms):
             return f"{by} is transformed, or in several terms; use it once, as it is or in factor()"
         has_intercept_or_baseline = view.standardisation.centres
         if not has_intercept_or_baseline:

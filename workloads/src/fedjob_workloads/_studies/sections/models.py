@@ -4,11 +4,12 @@ The sections of a study call `model_of` with the *view*, which has the formula a
 found. They then use any kind through the interface `Model`.
 """
 
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
+from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
 from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
+from fedjob_workloads._studies.regression.negative_binomial import NegativeBinomialModel
 from fedjob_workloads._studies.regression.ordinal import OrdinalModel
 from fedjob_workloads._studies.regression.stratified import StratifiedModel
 from fedjob_workloads._studies.rounds.view import View
@@ -22,6 +23,8 @@ def model_of(view: View) -> Model:
 
     if view.outcome.model == ORDINAL:
         return OrdinalModel(view)
+    if view.outcome.model == NEGATIVE_BINOMIAL:
+        return NegativeBinomialModel(view)
     if view.formula.has_random_intercept:
         return LinearMixedModel(view) if view.outcome.model == "linear" else LogisticMixedModel(view)
     if view.formula.has_site_intercepts:

@@ -273,6 +273,7 @@ class RegressionSection(Section):
             parameters=main.rank,
             residual_deviation=None if self._is_weighted else main.residual_deviation,
             site_deviation=main.site_deviation,
+            theta=main.theta,
             thresholds={main.names[position]: main.effect(position) for position in threshold_positions},
             tests=tuple(test for test in tests if test),
         )

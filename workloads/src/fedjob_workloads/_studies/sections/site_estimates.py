@@ -117,7 +117,7 @@ class SiteEstimates(Task):
     def _counts_events(self) -> bool:
         """True if the outcome is yes or no, or is a count, whose model has the minimum 0."""
         outcome = self.view.outcome
-        return bool(outcome.events) or model_traits(outcome.model).minimum == 0
+        return bool(outcome.events) or model_traits(outcome.family).minimum == 0
 
     def _empty_slots(self, status: _Status) -> Floats:
         return np.tile([float(status), 0, 0, 0], (len(self.columns), 1))

@@ -11,11 +11,12 @@ from typing import cast
 import numpy as np
 
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
+from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmLikelihood, site_intercept
+from fedjob_workloads._studies.regression.negative_binomial import NegativeBinomialFit
 from fedjob_workloads._studies.regression.ordinal import OrdinalLikelihood
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -47,7 +48,7 @@ def fit_alone(view: View, design: Design, frame: Frame) -> Estimates:
     return fit.estimates(_run_locally(fit, frame))
 
 
-def _fit(view: View, design: Design, frame: Frame) -> NewtonFit:
+def _fit(view: View, design: Design, frame: Frame) -> NewtonFit | NegativeBinomialFit:
     """Return the task that fits the study's kind of model. An ordinal one has only the levels that occur here."""
     outcome = view.outcome
     offset = design.offset(frame)
@@ -58,7 +59,10 @@ def _fit(view: View, design: Design, frame: Frame) -> NewtonFit:
         local_outcome = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))
         likelihood = OrdinalLikelihood(design, local_outcome, counts.tolist(), mean_offset=float(offset.mean()))
         return NewtonFit(likelihood, rows=len(frame))
-    intercept = site_intercept(frame, outcome, offset) or 0.0  # the fit starts from 0 if the best intercept is infinite
+    # The fit starts from 0 if the best intercept is infinite.
+    intercept = site_intercept(frame, replace(outcome, model=outcome.family), offset) or 0.0
+    if outcome.model == NEGATIVE_BINOMIAL:
+        return NegativeBinomialFit(design, outcome, len(frame), intercept)
     return NewtonFit(GlmLikelihood(design, outcome, intercept), rows=len(frame))
 
 

@@ -71,6 +71,8 @@ class TableOneSection(Section):
 
     @override
     def notes(self) -> Iterator[str]:
+        if not self.view.parameters.has_table_one:
+            return
         shown_groups = {samples.variable: len(table) for samples, table in self._tables.items() if not samples.outcome}
         surplus = [node.text for node in self._described[self._max_variables :]]
         withheld = [node.text for node in self._described[: self._max_variables] if not shown_groups.get(node)]
@@ -113,6 +115,8 @@ class TableOneSection(Section):
     def _described(self) -> list[Node]:
         """The variables of the table: those of the formula in its order, then those of the parameter ``describe``."""
         view = self.view
+        if not view.parameters.has_table_one:  # a further model of a plan has only its rows and events by group
+            return []
         nodes = [node for variable in view.formula.variables for node in self._shown_for(variable)]
         nodes += view.selection.described
         # Leave out the column of the groups, the time of entry and all dates. The outcome stays even if it is `by`.
