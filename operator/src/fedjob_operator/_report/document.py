@@ -118,7 +118,8 @@ class RowFlow(Answer):
     incomplete: int | None
     missing: dict[str, int | None]
     """The incomplete rows by variable. A row may count several times."""
-    analysed: int
+    analysed: int | None
+    """Hidden only in a further model of a plan, whose rows are nearly those of another."""
     events: int | None
     joins_exclusions: bool = Field(default=False, exclude_if=is_absent)
     """True if a project withholds how many of the rows that are left out are outside the subset."""
@@ -416,6 +417,18 @@ class Report(Answer):
             "proportionalHazards": self.proportional_hazards or (),
             "siteEffects": tuple(effects.test for effects in self.site_effects or () if effects.test),
         }
+
+    def level_title(self, column: str, level: str) -> str:  # noqa: ARG002
+        """Return a value of a column for readers. A workload's report may have labels."""
+        return level
+
+    def term_title(self, term: Coefficient) -> str:
+        """Return a term for a figure, with the comparison that it stands for."""
+        return f"{term.column}, {term.contrast}"
+
+    def printed_term(self, term: Coefficient) -> str:
+        """Return a term for a terminal."""
+        return term.term
 
     def titled(self, column: str) -> str:
         """Return a column's name with its label or unit; only the label if that has the name."""

@@ -42,7 +42,7 @@ def round_chart(report: Report, curve: Curve, named_lines: int | None = None) ->
 def forest_figures(report: Report, terms: Sequence[Coefficient]) -> Iterator[Figure]:
     """Yield the forest plot of a regression's terms, if any has an estimate."""
     if any(term.estimate is not None for term in terms):
-        lines = [(f"{term.column}, {term.contrast}", term) for term in terms]
+        lines = [(report.term_title(term), term) for term in terms]
         yield "forest", forest_plot(report, "Term", lines)
 
 

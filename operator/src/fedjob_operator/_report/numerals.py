@@ -20,7 +20,8 @@ METRIC_TITLES: Final = {
 def number_text(value: float, decimals: int) -> str:
     """Format a number. One that is too small for these decimals, or is 1e9 or more, gets two significant digits."""
     is_plain = value == 0 or 10.0**-decimals <= abs(value) < 1e9
-    text = f"{value:,.{decimals}f}" if is_plain else f"{value:.2g}"
+    separator = "," if abs(value) >= 1e4 else ""  # four digits may be a year
+    text = f"{value:{separator}.{decimals}f}" if is_plain else f"{value:.2g}"
     return text.replace("-", "\N{MINUS SIGN}").replace("inf", "∞")
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from fedjob_operator._report.algorithm_results import aligned, indented, result_lines
-from fedjob_operator._report.document import CRUDE_LEGEND, GroupSurvival, Report
+from fedjob_operator._report.document import CRUDE_LEGEND, Report
 from fedjob_operator._report.numerals import effect_text, p_text
 from fedjob_operator._report.workload import author_of
 from fedjob_protocol.wire import printable
@@ -14,12 +14,11 @@ def as_plain_text(report: Report, further_notes: Sequence[str] = ()) -> str:
     lines = [report.title]
     if report.project:
         lines.append(f"project: {report.project.name}")
-    if flow := report.flow:
+    flow = report.flow
+    if flow and flow.analysed is not None:
         of_all = "" if flow.offered is None else f" of {flow.offered}"
         lines.append(f"{flow.analysed}{of_all} rows are analysed")
     lines += estimate_lines(report)
-    by = report.baseline.by if report.baseline else None
-    lines += [_median_line(curve, by) for curve in report.survival if curve.points]
     lines += result_lines(report.results or ())
     lines += [f"{name}: {value:.4g}" for name, value in report.metrics.overall.items()]
     caveats = [caveat for caveat in report.caveats if caveat != CRUDE_LEGEND]  # this text has no crude estimates
@@ -43,12 +42,6 @@ def _coefficient_lines(report: Report) -> list[str]:
         terms = list(report.coefficients)
         ratio = None
     header = ("term", f"{ratio or 'coefficient'} (95 % CI)", "p")
-    rows = [(term.term, effect_text(term, ratio), p_text(term.p)) for term in terms]
+    rows = [(report.printed_term(term), effect_text(term, ratio), p_text(term.p)) for term in terms]
     table = [line.replace("\N{MINUS SIGN}", "-") for line in aligned([header, *rows])]
     return list(indented(table))
-
-
-def _median_line(curve: GroupSurvival, by: str | None) -> str:
-    median = "not reached" if curve.median is None else f"{curve.median:g}"
-    group = f"{by} = {curve.group}" if by else curve.group
-    return f"median survival ({group}): {median}"

@@ -15,10 +15,10 @@ from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.workload import CsvSection, Page, RecordsAttribute, WorkloadReport
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
-from fedjob_workloads._studies.paper.assembly import with_result
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.figures import study_figures
 from fedjob_workloads._studies.paper.passages import python_records, record_lists
+from fedjob_workloads._studies.paper.plan import with_result
 from fedjob_workloads._studies.paper.printing import printed_lines
 from fedjob_workloads._studies.paper.spreadsheet import study_lines
 from fedjob_workloads._studies.paper.topic import RecordList
@@ -57,6 +57,10 @@ class StudyReport(WorkloadReport):
     @override
     def text_lines(self, report: Report) -> Iterable[str]:
         return printed_lines(Paper.of(report))
+
+    @override
+    def models(self, report: Report) -> Mapping[str, Report]:
+        return Paper.of(report).models or {}
 
     @override
     def attributes(self) -> Mapping[str, RecordsAttribute]:

@@ -9,40 +9,71 @@ its normalised name. ``baseline`` is Table 1 by arm, and ``table1`` is Table 1 b
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
-from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY, StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
 from fedjob_protocol._statistics.comparison import may_compare
 from fedjob_protocol._survey.warnings import DEPENDENT_ROWS
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.by_arm import arm_table, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
-from fedjob_workloads._studies.paper.caveats import caveats
+from fedjob_workloads._studies.paper.caveats import caveats, conditions
 from fedjob_workloads._studies.paper.curves import group_curves
+from fedjob_workloads._studies.paper.differences import Counts, without_counts
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient, crude_estimates, site_effects, threshold
-from fedjob_workloads._studies.paper.flow import row_flow
+from fedjob_workloads._studies.paper.flow import further_flow, row_flow
 from fedjob_workloads._studies.paper.methods import methods, omissions
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.passages import with_passages
+from fedjob_workloads._studies.paper.topic import Passage
 from fedjob_workloads._studies.paper.wording import Wording
 
 
-def with_result(report: Report, job_results: JobResults, settings: StudyParameters, result: StudyResult) -> Report:
-    """Return the report of a study, given the ``report`` with the content that all jobs share."""
-    min_count = report.min_cell
-    names = Names(job_results, result)
-    words = Wording(job_results, settings, result, names)
-    site_sizes = {names.site(client): rows for client, rows in _client_sizes(job_results).items()}
-    tiny_sites = [site for site, rows in site_sizes.items() if rows < min_count]
+class Analysis(NamedTuple):
+    """The report of one model, with what a plan needs to write its Methods."""
 
-    arms = arm_table(result, settings.by, names, min_count)
+    words: Wording
+    paper: Paper
+    passages: Sequence[Passage]
+
+
+def shared_content(report: Report, settings: StudyParameters) -> Paper:
+    """Return what all models of a study start from, without the stored result and its true counts."""
+    fields = {
+        "results": None,
+        "metrics": Metrics(measured_on="", overall={}, sites={}),
+        "derived": {column.alias: column.definition for column in settings.derived} or None,
+        "labels": dict(sorted(settings.labels.items())) or None,
+        "units": dict(sorted(settings.units.items())) or None,
+    }
+    return Paper.of(report).model_copy(update=fields)
+
+
+def failure_warning(reason: str) -> str:
+    """Return the warning of a model that has failed."""
+    return f"the model could not be fitted: {reason}"
+
+
+def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozenset()) -> Analysis:
+    """Return the report of one model. A further model of a plan may have ``hidden`` kinds of count."""
+    min_count = report.min_cell
+    names = words.names
+    result = words.result
+    is_further = not words.settings.has_table_one
+    site_sizes = {names.site(client): rows for client, rows in words.client_rows.items()}
+    tiny_sites = [site for site, rows in site_sizes.items() if rows < min_count]
+    failure = None if result.failure is None else names.text(result.failure)
+    report = _with_own_survey(report, words)
+
+    arms = without_counts(arm_table(result, words.by, names, min_count), hidden)
     events = arms.events.overall.count if arms.events else None
     flow = row_flow(result.flow, events, names, min_count)
+    if is_further:
+        flow = further_flow(flow, hidden)
     by_site = tuple(site_table(report, arms, result, names, site_sizes))
 
     # These columns are not shown, but they still decide which estimates are hidden.
@@ -56,8 +87,12 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
         "time": words.time,
         "ratio": words.ratio,
         "predictor": words.predictor,
-        "results": None,
-        "metrics": Metrics(measured_on="", overall={}, sites={}),
+        "outcome": words.event_title or words.outcome_title,
+        "time_axis": words.time_axis if words.is_survival else "",
+        "conditions": conditions(words),
+        "is_weighted": words.settings.propensity is not None,
+        "is_further": is_further,
+        "failure": failure,
         "site_count": result.flow.sites or len(site_sizes),
         "model": _fitted_model(words, flow),
         "flow": flow,
@@ -66,6 +101,7 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
         "baseline": arms.model_copy(update={"variables": arm_variables}),
         "omissions": omissions(words) if has_secure_aggregation else None,
         "warnings": (
+            *([] if failure is None else [failure_warning(failure)]),
             *map(names.text, result.warnings),
             *_dependent_rows(words),
             *_safe_survey_warnings(report.warnings, tiny_sites),
@@ -74,17 +110,32 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
         **_survival_fields(result, arms, names, min_count),
         **_estimate_fields(words, arms, by_site, min_count),
     }
-    paper = Paper.of(report).model_copy(update=fields)
+    paper = report.model_copy(update=fields)
+    if flow.analysed is None:  # the residual degrees of freedom are the rows less the parameters
+        tests = [test.model_copy(update={"residual_degrees_of_freedom": None}) for test in paper.tests or ()]
+        paper = paper.model_copy(update={"tests": tuple(tests)})
     paper = paper.model_copy(update={"caveats": tuple(caveats(words, paper))})
     paper, passages = with_passages(words, paper)
-    return paper.model_copy(update={"methods": methods(words, paper, passages)})
+    return Analysis(words, paper.model_copy(update={"methods": methods(words, paper, passages)}), passages)
 
 
-def _client_sizes(job_results: JobResults) -> dict[int, int]:
-    """Return the analysed rows of each client that has any. The sites of a project keep these numbers."""
-    if job_results.clearance:
-        return {}
-    return {update.client: update.examples for update in job_results.final.contributors if update.examples}
+def _has_surveyed_rows(words: Wording) -> bool:
+    """Return whether the figures by site describe this model. In a plan, they are of the rows that any model has."""
+    if words.result.models and not words.job_results.clearance:
+        return sum(update.examples for update in words.job_results.final.contributors) == words.result.flow.analysed
+    return words.settings.has_table_one
+
+
+def _with_own_survey(report: Paper, words: Wording) -> Paper:
+    """Leave out the figures by site that describe other rows than those of a plan's main model."""
+    if not words.result.models:
+        return report
+    if _has_surveyed_rows(words):
+        own = [variable for variable in report.table1 if name_key(variable.name) in words.selection.surveyed]
+        return report.model_copy(update={"table1": tuple(own)})
+    note = "there is no table by site, since a further model has rows that the main one lacks"
+    notes = report.notes if report.omissions else (note, *report.notes)
+    return report.model_copy(update={"table1": (), "rows": (), "notes": notes})
 
 
 def _status_columns(words: Wording, arms: ArmTable) -> set[str]:
@@ -104,9 +155,13 @@ def _fitted_model(words: Wording, flow: RowFlow) -> FittedModel:
     are_sites_hidden = words.formula.has_site_intercepts and words.job_results.clearance is not None
     if are_events_hidden or are_sites_hidden:  # the events would follow from the deviance of the model without terms
         fields.remove("null_deviance")
+    if flow.analysed is None:  # the deviance is the residual variance times the degrees of freedom
+        fields -= {"deviance", "null_deviance", "clusters"}
+    if words.model_name == FINE_GRAY:  # it has no likelihood
+        fields -= {"deviance", "null_deviance"}
     figures = result.regression.model_dump(include=fields, by_alias=False) if result.regression else {}
     return FittedModel(
-        name=result.model,
+        name=words.model_name,
         formula=settings.formula.text,
         subset=settings.subset.text if settings.subset else None,
         event=words.event,
@@ -147,19 +202,25 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
     if fit is None:
         return {}
     by = name_key(arms.by or "")
+    by_columns = words.selection.by.columns if words.selection.by else frozenset()
     hidden_sites = {name_key(variable.name): variable.hidden_sites for variable in by_site}
     with_hidden_outcome = {site for key in words.formula.outcome.columns for site in hidden_sites.get(key, ())}
+    if not _has_surveyed_rows(words):  # any site may have few of this model's outcomes
+        with_hidden_outcome = {names.site(update.client) for update in words.job_results.final.contributors}
 
     # A crude estimate follows from the outcomes at each level of its variable.
-    without_crude = set()
+    without_crude: set[str] = set()
     clearance = words.job_results.clearance
     if with_hidden_outcome or (clearance and clearance.is_exception):  # an exception may allow a tiny site
         without_crude.add(SITE)
     if _hides_outcomes(arms):
-        without_crude.add(by)
+        without_crude.update((by, words.by or "", *by_columns))
+    crude = list(crude_estimates(result, names, _level_sizes(words, by), without_crude, min_count))
+    if not words.settings.has_table_one:  # without Table 1, only the cells of the arms are known to be large
+        crude = [term for term in crude if name_key(term.column or "") == by]
 
     # Without covariates, a site's estimate and its error follow from its counts of arms and outcomes.
-    has_covariates = any(node.columns - {by} for term in words.formula.terms for node in term)
+    has_covariates = any(node.columns - by_columns for term in words.formula.terms for node in term)
     has_categorical_outcome = bool(result.other_levels) and not words.is_survival
     without_effect: set[str] = set()
     if has_categorical_outcome and not has_covariates:
@@ -167,7 +228,7 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
 
     return {
         "coefficients": tuple(coefficient(term.parts, term.adjusted, names) for term in fit.coefficients),
-        "crude": tuple(crude_estimates(result, names, _level_sizes(words, by), without_crude, min_count)),
+        "crude": tuple(crude),
         "thresholds": tuple(threshold(name, effect, names) for name, effect in fit.thresholds.items()),
         "tests": tuple(map(names.test, fit.tests)),
         "site_effects": tuple(site_effects(effects, names, without_effect) for effects in result.heterogeneity),
@@ -190,8 +251,9 @@ def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
     for described in baseline.characteristics:
         key = described.column or described.variable
         sizes[key] = dict(zip(described.levels, described.overall.counts, strict=True))
-    sizes[SITE] = {site_level(client): rows for client, rows in _client_sizes(words.job_results).items()}
+    sizes[SITE] = {site_level(client): rows for client, rows in words.client_rows.items()}
     sizes[by] = {group.level: group.rows for group in baseline.groups}
+    sizes[words.by or by] = sizes[by]
     return sizes
 
 
@@ -220,7 +282,7 @@ def _safe_survey_warnings(warnings: Sequence[str], tiny_sites: Sequence[str]) ->
 def _notes_on_rows_without_arm(result: StudyResult, arms: ArmTable, min_count: int) -> Iterator[str]:
     baseline = result.baseline or TableOne()
     ungrouped = result.flow.analysed - sum(group.rows for group in baseline.groups)
-    if not arms.by or not ungrouped:
+    if not baseline.groups or not ungrouped:
         return
     note = f"rows with a gap in {arms.by} count in the model and the totals, but in no group"
     if ungrouped < min_count:

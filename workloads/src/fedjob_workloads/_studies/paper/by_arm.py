@@ -15,7 +15,6 @@ from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVaria
 from fedjob_operator._report.numerals import decimals_for_spread
 from fedjob_operator._report.suppression import hidden_cells, is_small, suppressed, with_cover
 from fedjob_protocol._schemas.study_result import Characteristic, StudyResult, Summary, TableOne
-from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_workloads._studies.paper.names import Names
 
@@ -38,7 +37,7 @@ class _Counts(NamedTuple):
 def arm_table(result: StudyResult, by: str | None, names: Names, min_count: int) -> ArmTable:
     """Return the table. Without ``by``, it has only the overall column."""
     baseline = result.baseline or TableOne()
-    sizes = {names.level(name_key(by or ""), group.level): group.rows for group in baseline.groups}
+    sizes = {names.level_of(by or "", group.level): group.rows for group in baseline.groups}
     arms = _Arms(sizes, result.flow.analysed, min_count)
     events = arms.event_row(baseline)
 

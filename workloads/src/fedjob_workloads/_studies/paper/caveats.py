@@ -30,29 +30,36 @@ def caveats(words: Wording, report: Report) -> Iterator[str]:
     if any(term.is_spline for term in report.coefficients):
         yield "The coefficients of a spline have no meaning one by one."
     if words.result.model == ORDINAL:
-        yield f"A ratio above 1 means higher values of {words.outcome}."
+        yield f"A ratio above 1 means higher values of {words.outcome_title}."
 
 
-def _interactions(words: Wording) -> Iterator[str]:
-    """Explain interactions: in ``arm * sex``, the estimate of ``arm`` holds only at the reference of ``sex``."""
-    fit = words.result.regression
-    if fit is None:
-        return
-    terms = [[words.names.spelt(part) for part in term.parts] for term in fit.coefficients]
-    main_effects = dict.fromkeys(parts[0].variable for parts in terms if len(parts) == 1)
-    interactions = [parts for parts in terms if len(parts) > 1]
-
-    clauses = []
+def conditions(words: Wording) -> dict[str, str]:
+    """Return where each main effect holds: in ``arm * sex``, that of ``arm`` only at the reference of ``sex``."""
+    main_effects, interactions = _terms(words)
+    found = {}
     for variable in main_effects:
         partners = _partners(variable, interactions)
         # A number has no level, and its reference is 0. A level may lack a reference, as without an intercept.
         have_references = all(part.level is None or part.reference for part in partners)
         if partners and have_references:
-            condition = " and ".join(_at_reference(part, words.names) for part in partners)
-            clauses.append(f"of {variable} holds where {condition}")
+            found[variable] = "where " + " and ".join(_at_reference(part, words.names) for part in partners)
+    return found
+
+
+def _terms(words: Wording) -> tuple[list[str], list[list[Part]]]:
+    """Return the variables with a main effect, and the parts of each interaction."""
+    fit = words.result.regression
+    terms = [[words.names.labelled(part) for part in term.parts] for term in fit.coefficients] if fit else []
+    main_effects = dict.fromkeys(parts[0].variable for parts in terms if len(parts) == 1)
+    return list(main_effects), [parts for parts in terms if len(parts) > 1]
+
+
+def _interactions(words: Wording) -> Iterator[str]:
+    clauses = [f"of {words.names.noun(name)} holds {where}" for name, where in conditions(words).items()]
     if clauses:
         yield f"Because of the interaction, the adjusted estimate {', and that '.join(clauses)}."
 
+    main_effects, interactions = _terms(words)
     has_all_main_effects = all(part.variable in main_effects for parts in interactions for part in parts)
     if interactions and has_all_main_effects:
         meaning = f"ratio of {words.ratio}s" if words.ratio else "difference between effects"
@@ -69,5 +76,7 @@ def _partners(variable: str, interactions: Sequence[Sequence[Part]]) -> list[Par
 
 
 def _at_reference(part: Part, names: Names) -> str:
-    reference = part.reference or names.level(part.column, "0")
-    return f"{part.variable} is {reference}"
+    if part.basis:
+        return f"{names.noun(part.variable)} is at its lower boundary knot"
+    reference = part.reference or names.labels.level(part.variable, names.level(part.column, "0"))
+    return f"{names.noun(part.variable)} is {reference}"

@@ -11,7 +11,6 @@ from typing import Final
 
 from fedjob_operator._report.document import ArmRow, ArmTable, AtRisk, CurvePoint, GroupSurvival
 from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne
-from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.names import Names
 
 ALL: Final = "all"
@@ -23,9 +22,9 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: i
     survival = result.survival or Survival()
     baseline = result.baseline or TableOne()
     true_sizes: dict[str | None, int] = {group.level: group.rows for group in baseline.groups}
-    by = name_key(arms.by or "")
+    by = arms.by or ""
     for curve in survival.curves:
-        name = ALL if curve.group is None else names.level(by, curve.group)
+        name = ALL if curve.group is None else names.level_of(by, curve.group)
         rows = true_sizes.get(curve.group, result.flow.analysed)
         if rows < min_count:
             yield GroupSurvival(group=name)

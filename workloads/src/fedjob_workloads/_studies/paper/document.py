@@ -7,17 +7,21 @@ from enum import StrEnum
 from typing import Self
 
 from pydantic import ConfigDict, Field
+from typing_extensions import override
 
-from fedjob_operator._report.document import Report
-from fedjob_protocol.wire import Answer
+from fedjob_operator._report.document import Coefficient, Report
+from fedjob_protocol.wire import Answer, is_absent
 from fedjob_workloads._studies.paper.exhibits import Exhibit
+from fedjob_workloads._studies.paper.labels import Labels, labels_of
 
 
 class Place(StrEnum):
     """The places for a method's tables and figures, in the order of the page."""
 
+    OVERVIEW = "Overview"
+    """After Table 1, and before the first model of a plan."""
     DESIGN = "Design"
-    """After Table 1."""
+    """At the start of a model."""
     OUTCOMES = "Outcomes"
     """After the survival curves."""
     EFFECTS = "Effects"
@@ -41,6 +45,22 @@ class Paper(Report):
     model_config = ConfigDict(extra="allow")
 
     exhibits: tuple[PlacedExhibit, ...] = Field(default=(), exclude=True)
+    derived: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
+    """The definition of each derived column."""
+    labels: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
+    units: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
+    failure: str | None = Field(default=None, exclude_if=is_absent)
+    """The reason why a model of a plan could not be fitted."""
+    models: "dict[str, Paper] | None" = Field(default=None, exclude_if=is_absent)
+    """The further models of a plan by name. The other fields describe the main one."""
+    conditions: dict[str, str] = Field(default={}, exclude=True)
+    """For a variable within an interaction: the group to which its own coefficients apply, as "where sex is male"."""
+    outcome: str = Field(default="", exclude=True)
+    """The outcome or event, with its label."""
+    time_axis: str = Field(default="", exclude=True)
+    is_weighted: bool = Field(default=False, exclude=True)
+    is_further: bool = Field(default=False, exclude=True)
+    """True for a further model of a plan."""
 
     @classmethod
     def of(cls, report: Report) -> Self:
@@ -50,3 +70,38 @@ class Paper(Report):
     def exhibits_at(self, *places: str) -> list[Exhibit]:
         """Return the methods' tables and figures at some places."""
         return [placed.exhibit for placed in self.exhibits if placed.place in places]
+
+    @property
+    def words(self) -> Labels:
+        """The user's labels and units."""
+        return labels_of(self.labels or {}, self.units or {})
+
+    @property
+    def crude_by_term(self) -> dict[str, Coefficient]:
+        """The estimates from each term alone."""
+        return {coefficient.term: coefficient for coefficient in self.crude or ()}
+
+    def arm(self, level: str) -> str:
+        """Return a value of ``by`` as a heading."""
+        return self.words.value(self.baseline.by, level) if self.baseline and self.baseline.by else level
+
+    @override
+    def titled(self, column: str) -> str:
+        """Return a column with the user's label and unit, or else with those of the files."""
+        title = self.words.title(column)
+        return super().titled(column) if title == column else title
+
+    @override
+    def level_title(self, column: str, level: str) -> str:
+        return self.words.level(column, level)
+
+    @override
+    def term_title(self, term: Coefficient) -> str:
+        column = term.column or ""
+        return ", ".join(filter(None, (self.words.title(column), term.contrast, self.conditions.get(column))))
+
+    @override
+    def printed_term(self, term: Coefficient) -> str:
+        if term.column and (self.labels or self.units):
+            return self.term_title(term)
+        return ", ".join(filter(None, (term.term, self.conditions.get(term.column or ""))))

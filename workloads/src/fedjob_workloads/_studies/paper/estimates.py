@@ -27,13 +27,13 @@ def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coeffici
     level = None
     reference = None
     if len(parts) == 1:
-        main_effect = names.spelt(parts[0])
+        main_effect = names.labelled(parts[0])
         level = main_effect.level
         reference = main_effect.reference
         contrast = names.contrast(parts[0])
     else:
         # An interaction names just the levels, as in "b and female". A number has none, and gives "per unit".
-        contrast = " and ".join(names.spelt(part).level or names.contrast(part) for part in parts)
+        contrast = " and ".join(names.labelled(part).level or names.contrast(part) for part in parts)
     column = ":".join(names.shown(part.variable) for part in parts)
     return Coefficient(
         term=names.term(parts),

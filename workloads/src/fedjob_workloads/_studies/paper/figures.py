@@ -12,6 +12,7 @@ from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvi
 from fedjob_operator._report.drawing import Figure, forest_figures, forest_plot, macros
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._formula.tree import SITE
+from fedjob_workloads._studies.paper.chapters import chapters
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.flowchart import flowchart
 from fedjob_workloads._studies.paper.plots import exhibit_figures
@@ -21,15 +22,25 @@ _CURVE_HEIGHT: Final = 260
 
 
 def study_figures(report: Paper) -> Iterator[Figure]:
-    """Yield each figure with its name."""
-    draw = macros(report, templates(__package__).get_template("study.svg"))
+    """Yield each figure with its name. In a plan, the overview stands for the forest plots of further models."""
     if report.flow:
-        yield "flow", draw.flow(flowchart(report, report.flow))
+        yield "flow", _macros(report).flow(flowchart(report, report.flow))
+    effects_of_interest = [term for term in report.terms if not _is_adjustment(term)]
+    yield from _model_figures(report, effects_of_interest or report.terms)
+    for chapter in chapters(report):
+        for name, svg in _model_figures(chapter.paper, terms=()):
+            yield f"{chapter.prefix}{name}", svg
+
+
+def _macros(report: Paper) -> Any:
+    return macros(report, templates(__package__).get_template("study.svg"))
+
+
+def _model_figures(report: Paper, terms: Sequence[Coefficient]) -> Iterator[Figure]:
     curves = [curve for curve in report.survival if curve.points or curve.at_risk]
     if curves:
-        yield "survival", _kaplan_meier(curves, draw)
-    effects_of_interest = [term for term in report.terms if not _is_adjustment(term)]
-    yield from forest_figures(report, effects_of_interest or report.terms)
+        yield "survival", _kaplan_meier(curves, _macros(report))
+    yield from forest_figures(report, terms)
     yield from _effects_by_site(report)
     yield from exhibit_figures(report, report.exhibits_at(*Place))
 

@@ -7,6 +7,7 @@ analysed rows are always shown. So if few rows leave at some stage, the counts o
 from fedjob_operator._report.document import RowFlow
 from fedjob_operator._report.suppression import is_small, shown_causes
 from fedjob_protocol._schemas.study_result import Flow
+from fedjob_workloads._studies.paper.differences import Counts
 from fedjob_workloads._studies.paper.names import Names
 
 
@@ -29,6 +30,16 @@ def row_flow(flow: Flow, events: int | None, names: Names, min_count: int) -> Ro
         unknown = dict.fromkeys(("outside_subset", "eligible", "incomplete"))
         return shown.model_copy(update={**unknown, "missing": {}, "joins_exclusions": True})
     return shown
+
+
+def further_flow(flow: RowFlow, hidden: frozenset[Counts]) -> RowFlow:
+    """Return the flow of a plan's further model, which has only the counts that `differences` has compared."""
+    unknown = ["offered", "outside_subset"]
+    if "exclusions" in hidden:
+        unknown += ["eligible", "incomplete"]
+    if "rows" in hidden:
+        unknown.append("analysed")
+    return flow.model_copy(update={**dict.fromkeys(unknown), "missing": dict.fromkeys(flow.missing)})
 
 
 def _missing_by_variable(flow: Flow, names: Names, min_count: int) -> dict[str, int | None]:

@@ -16,6 +16,7 @@ from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
@@ -23,24 +24,47 @@ from fedjob_workloads._studies.paper.wording import Wording
 _TEST_NAMES: Final = {"F": "F tests", "LikelihoodRatio": "likelihood-ratio tests"}
 
 
-def methods(words: Wording, report: Report, passages: Sequence[Passage]) -> str:
-    """Return a line for each paragraph: the data, the analysis, and the computation."""
-    reworded = {subject: text for passage in passages for subject, text in passage.rewording.items()}
+def methods(words: Wording, report: Report, passages: Sequence[Passage], further: Sequence[str] = ()) -> str:
+    """Return a line for each paragraph: the data, the analysis, any ``further`` models, and the computation."""
     data = [
         *project_methods(report.project, report.min_cell),
         *_rows(words, report),
-        reworded.get("outcome", _outcome(words, report)),
+        _rewording(passages).get("outcome", _outcome(words, report.flow.events if report.flow else None)),
+        *(f"{words.explained(column.alias)} was defined as {column.definition}." for column in words.settings.derived),
         *recoding(words.job_results.job),
     ]
-    analysis = [
-        *_table_one(report),
-        *_fit(words, reworded),
-        *_standard_errors(words, reworded),
-        *_further_analyses(words, report, reworded),
-        *(sentence for passage in passages for sentence in passage.methods),
-    ]
-    computation = list(_software(words, report))
-    return "\n".join(" ".join(filter(None, sentences)) for sentences in (data, analysis, computation))
+    analysis = [*_table_one(words, report), *_analysis(words, report, passages)]
+    paragraphs = [data, analysis, *([paragraph] for paragraph in further), list(_software(words, report))]
+    return "\n".join(" ".join(filter(None, sentences)) for sentences in paragraphs)
+
+
+def model_sentences(words: Wording, report: Report, passages: Sequence[Passage]) -> list[str]:
+    """Return the sentences in which the models of a plan can differ."""
+    outcome = _rewording(passages).get("outcome", _outcome(words, None))
+    sentences = [*_eligibility(words), outcome, *_analysis(words, report, passages)]
+    if report.omissions:
+        sentences += _limits_of_masks(words)
+    return list(filter(None, sentences))
+
+
+def _rewording(passages: Sequence[Passage]) -> dict[Subject, str]:
+    return {subject: text for passage in passages for subject, text in passage.rewording.items()}
+
+
+def _analysis(words: Wording, report: Report, passages: Sequence[Passage]) -> Iterator[str]:
+    reworded = _rewording(passages)
+    if words.result.failure is None:
+        yield from _fit(words, reworded)
+    else:
+        yield f"The model {words.settings.formula.text} could not be fitted."
+    yield from _standard_errors(words, reworded)
+    yield from _further_analyses(words, report, reworded)
+    yield from dict.fromkeys(sentence for passage in passages for sentence in passage.methods)
+
+
+def _eligibility(words: Wording) -> Iterator[str]:
+    if words.settings.subset:
+        yield f"Observations were eligible if {words.settings.subset.text}."
 
 
 def omissions(words: Wording) -> tuple[str, ...]:
@@ -55,14 +79,14 @@ def _limits_of_masks(words: Wording) -> Iterator[str]:
 
 def _rows(words: Wording, report: Report) -> Iterator[str]:
     sites = counted(report.site_count, "simulated site" if words.job_results.is_simulated else "site")
-    yield f"We analysed {words.result.flow.analysed:,} observations from {sites}."
+    rows = f"{report.flow.analysed:,} " if report.flow and report.flow.analysed else ""
+    yield f"We analysed {rows}observations from {sites}."
     clusters = report.model.clusters if report.model else None
     if clusters is not None and clusters >= report.min_cell:
         yield f"They formed {clusters:,} clusters; the tables count observations."
-    if words.settings.subset:
-        yield f"Observations were eligible if {words.settings.subset.text}."
+    yield from _eligibility(words)
     incomplete = report.flow.incomplete if report.flow else 0
-    if words.result.flow.joins_exclusions:
+    if words.result.flow.joins_exclusions or (incomplete is None and not words.settings.has_table_one):
         yield "We excluded any with a missing value in the model (complete-case analysis)."
     elif incomplete == 0:
         yield f"None {'of the sample ' if report.project else ''}was excluded for missing values."
@@ -71,22 +95,29 @@ def _rows(words: Wording, report: Report) -> Iterator[str]:
         yield f"We excluded {excluded} others with a missing value in the model (complete-case analysis)."
 
 
-def _outcome(words: Wording, report: Report) -> str:
+def _outcome(words: Wording, count: int | None) -> str:
     other_levels = words.result.other_levels
-    events = f" ({report.flow.events:,} events)" if report.flow and report.flow.events else ""
-    if words.is_survival:
+    event = words.event_title
+    details = [words.event if event != words.event else "", f"{count:,} events" if count else ""]
+    if any(details):
+        event = f"{event} ({'; '.join(filter(None, details))})"
+    if words.is_survival and event:
+        unit = words.names.unit(words.time)
+        time = f"{words.time}, in {unit}" if unit and unit != words.time else words.time
         entry = f", with entry at {words.name_of(words.formula.start)}" if words.formula.start else ""
-        return f"The outcome was the time ({words.time}{entry}) to {words.event}{events}; other times were censored."
-    if words.event and words.result.outcome.column:
-        return f"The event was {words.event}{events}, as opposed to {words.outcome_values(other_levels, ' or ')}."
-    if words.event:
-        return f"The event was {words.event}{events}."
+        censoring = "" if words.settings.competing else "; other times were censored"
+        return f"The outcome was the time ({time}{entry}) to {event}{censoring}."
+    if event and words.result.outcome.column:
+        return f"The event was {event}, as opposed to {words.outcome_titles(other_levels, ' or ')}."
+    if event:
+        return f"The event was {event}."
+    outcome = words.explained(words.outcome)
     if other_levels:  # levels without an event are those of an ordinal outcome
-        return f"The outcome was {words.outcome}, ordered as {words.outcome_values(other_levels, ' < ')}."
-    return f"The outcome was {words.outcome}."
+        return f"The outcome was {outcome}, ordered as {words.outcome_titles(other_levels, ' < ')}."
+    return f"The outcome was {outcome}."
 
 
-def _table_one(report: Report) -> Iterator[str]:
+def _table_one(words: Wording, report: Report) -> Iterator[str]:
     table = report.baseline
     if table is None or not table.variables:
         return
@@ -103,7 +134,7 @@ def _table_one(report: Report) -> Iterator[str]:
     yield f"Characteristics are given as {listed}."
     if any(variable.standardised_difference is not None for variable in table.variables):
         pairs = ", averaged over all pairs" if len(table.rows.groups) > 2 else ""
-        yield f"The groups of {table.by} were compared by standardised mean differences{pairs}."
+        yield f"The groups of {words.explained(table.by or '')} were compared by standardised mean differences{pairs}."
 
 
 def _fit(words: Wording, reworded: Mapping[Subject, str]) -> Iterator[str]:
@@ -133,7 +164,8 @@ def _fit(words: Wording, reworded: Mapping[Subject, str]) -> Iterator[str]:
 
 def _estimator(words: Wording) -> str:
     if words.is_survival:
-        return "maximum partial likelihood, with Efron's method for ties"
+        ties = "Breslow" if words.model_name == FINE_GRAY else "Efron"
+        return f"maximum partial likelihood, with {ties}'s method for ties"
     is_linear = model_traits(words.result.model).has_dispersion
     if not words.formula.has_random_intercept:
         return "least squares" if is_linear else "maximum likelihood"
@@ -174,7 +206,8 @@ def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject,
         yield "Proportional hazards were checked by score tests of a linear change of each effect with time."
     if any(effects.test for effects in report.site_effects or ()):
         yield (
-            f"The effect of {words.settings.by} was also estimated at each site; these estimates were combined by "
+            f"The effect of {words.names.noun(words.by or '')} was also estimated at each site; "
+            "these estimates were combined by "
             "inverse variance and by the method of DerSimonian and Laird, and compared by Cochran's Q and I²."
         )
 

@@ -13,10 +13,13 @@ from typing import Final
 from fedjob_operator._core.state.clients import site_name
 from fedjob_operator._report.columns import has_levels, is_categorical, name_of, spelling
 from fedjob_operator._report.job_results import JobResults
+from fedjob_protocol._formula.functions import source_column
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import HypothesisTest, Part, StudyResult, term_name, with_site_names
 from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._studies.paper.labels import labels_of
 
 _WORDS: Final = {NO: "no", YES: "yes"}
 
@@ -24,12 +27,19 @@ _WORDS: Final = {NO: "no", YES: "yes"}
 class Names:
     """The names of a job's sites, columns and values."""
 
-    def __init__(self, job_results: JobResults, result: StudyResult) -> None:
+    def __init__(
+        self, job_results: JobResults, settings: StudyParameters, result: StudyResult, main: StudyResult | None = None
+    ) -> None:
+        """Take the names of one model. A further model of a plan also needs the ``main`` one, which has Table 1."""
         survey = job_results.survey
-        characteristics = result.baseline.characteristics if result.baseline else ()
+        baseline = (main or result).baseline
+        characteristics = baseline.characteristics if baseline else ()
         terms = result.regression.coefficients if result.regression else ()
         parts = [part for term in terms for part in term.parts]
 
+        self.labels = labels_of(settings.labels, settings.units)
+        self._derived = {name_key(derived.alias): source_column(derived) for derived in settings.derived}
+        """For each derived column: the column whose own values it has, if any."""
         self.columns = by_column(survey.sites)
         """The sites' summaries of each column, by its key."""
         self._job = job_results.job
@@ -72,20 +82,29 @@ class Names:
         return self._factors.get(label) or self.variable(label)
 
     def title(self, label: str) -> str:
-        """Return a variable for a heading or an axis, with its unit."""
-        return self.shown(label)
+        """Return a variable for a heading or an axis, with the user's label and unit."""
+        return self.labels.title(self.shown(label))
 
     def noun(self, label: str) -> str:
-        """Return a variable for a sentence, without its unit."""
-        return self.shown(label)
+        """Return a variable for a sentence, with the user's label."""
+        return self.labels.noun(self.shown(label))
 
-    def unit(self, label: str) -> str:  # noqa: ARG002
+    def unit(self, label: str) -> str:
         """Return the unit of a variable; empty if it has none."""
-        return ""
+        return self.labels.unit(self.shown(label))
 
     def value(self, label: str, key: str) -> str:
         """Return a value of a variable in words that stand alone, such as "Placebo" or "arm = 1"."""
-        return self.level(name_key(self.shown(label)), key)
+        return self.labels.value(self.shown(label), self.level_of(label, key))
+
+    def level_title(self, label: str, key: str) -> str:
+        """Return a value with the user's label, for a place where its variable is named too."""
+        return self.labels.level(self.shown(label), self.level_of(label, key))
+
+    def level_of(self, label: str, key: str) -> str:
+        """Spell a value of a variable as the files do."""
+        name = name_key(self.shown(label))
+        return self.level(self._derived.get(name, name), key)
 
     def test(self, test: HypothesisTest) -> HypothesisTest:
         """Return the test of a term, named ``arm:age`` in place of ``factor(arm):age``."""
@@ -102,7 +121,7 @@ class Names:
         for label, key in column_of.items():
             if key is None or key not in self.columns:
                 continue
-            is_expression = name_key(label) != key
+            is_expression = name_key(label) != key and name_key(label) not in self._derived
             if is_expression and uses[key] == 1:
                 factors[label] = name_of(self.columns[key])
         return factors
@@ -122,13 +141,19 @@ class Names:
 
     def contrast(self, part: Part) -> str:
         """Return the comparison that a coefficient stands for."""
-        part = self.spelt(part)
+        part = self.labelled(part)
         if part.level is not None:
             return part.level if part.reference is None else f"{part.level} vs {part.reference}"
         is_yes_or_no = part.column in self._counted_columns or has_levels(self.columns.get(part.column or "", {}))
         if is_yes_or_no:
-            return f"{self.level(part.column, YES)} vs {self.level(part.column, NO)}"
+            return " vs ".join(self.labels.level(part.variable, self.level(part.column, key)) for key in (YES, NO))
         return f"function {part.basis}" if part.basis else "per unit"
+
+    def labelled(self, part: Part) -> Part:
+        """Return a part with the name of its variable, and the user's labels for its levels."""
+        part = self.spelt(part)
+        levels = part.model_dump(include={"level", "reference"}, exclude_none=True)
+        return part.model_copy(update={name: self.labels.level(part.variable, level) for name, level in levels.items()})
 
     def spelt(self, part: Part) -> Part:
         """Return a part with names in place of its keys."""

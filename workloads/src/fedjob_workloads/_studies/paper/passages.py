@@ -33,7 +33,7 @@ def with_passages(words: Wording, paper: Paper) -> tuple[Paper, list[Passage]]:
     """Return the report with the content of each method that the study uses, and their passages for the Methods."""
     passages = []
     for topic in all_topics():
-        passage = topic.write(words, paper)
+        passage = topic.write(words, paper) if topic.write else None
         if passage is None:
             continue
         passages.append(passage)

@@ -9,7 +9,18 @@ from fedjob_workloads._studies.paper.exhibits import Exhibit, Remark, TextTable
 
 def printed_lines(paper: Paper) -> Iterator[str]:
     """Yield the lines that follow the table of coefficients."""
-    yield from _exhibit_lines(paper.exhibits_at(*Place))
+    yield from _medians(paper)
+    yield from _exhibit_lines(placed.exhibit for placed in paper.exhibits if placed.place != Place.OVERVIEW)
+    yield from _exhibit_lines(paper.exhibits_at(Place.OVERVIEW))
+
+
+def _medians(paper: Paper) -> Iterator[str]:
+    by = paper.baseline.by if paper.baseline else None
+    for curve in paper.survival:
+        if curve.points:
+            median = "not reached" if curve.median is None else f"{curve.median:g} {paper.words.unit(paper.time)}"
+            group = f"{paper.words.noun(by)} = {paper.level_title(by, curve.group)}" if by else curve.group
+            yield f"median survival ({group}): {median}".rstrip()
 
 
 def _exhibit_lines(exhibits: Iterable[Exhibit]) -> Iterator[str]:

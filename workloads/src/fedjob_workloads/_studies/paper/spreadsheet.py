@@ -18,12 +18,35 @@ from fedjob_workloads._studies.paper.passages import record_lines
 
 def study_lines(report: Paper) -> dict[CsvSection, Iterable[Line]]:
     """Return a study's lines. Each key names the section of every job's file after which they are inserted."""
-    analyses = (_model_and_flow, _table_by_arm, _tests, _site_effects, _survival, record_lines)
+    analyses = (_model_and_flow, _table_by_arm, _tests, _site_effects, _survival, record_lines, _further_models)
     return {
         "coefficients": _further_estimates(report),
         "curves": chain.from_iterable(lines_of(report) for lines_of in analyses),
-        "texts": [text_line(caveat, "caveats", report.job) for caveat in report.caveats],
+        "texts": _texts(report),
     }
+
+
+def _further_models(plan: Paper) -> Iterator[Line]:
+    """Yield the lines of a plan's further models, in sections such as ``models/women/coefficients``."""
+    for name, model in (plan.models or {}).items():
+        lines = [line for term in model.coefficients for line in field_lines(term, "coefficients", term.term)]
+        lines += chain.from_iterable(study_lines(model).values())
+        lines += [text_line(warning, "warnings", model.job) for warning in model.warnings]
+        lines += [text_line(note, "notes", model.job) for note in model.notes]
+        for line in lines:
+            yield (f"models/{name}/{line[0]}", *line[1:])
+
+
+def _texts(report: Paper) -> Iterator[Line]:
+    for caveat in report.caveats:
+        yield text_line(caveat, "caveats", report.job)
+    if report.failure is not None:
+        yield text_line(report.failure, "failure", report.job)
+    if report.is_further:
+        return
+    for section, texts in (("derived", report.derived), ("labels", report.labels), ("units", report.units)):
+        for name, text in (texts or {}).items():
+            yield text_line(text, section, name)
 
 
 def _further_estimates(report: Report) -> Iterator[Line]:

@@ -75,5 +75,5 @@ class Topic:
 
     place: Place
     lists: tuple[RecordList, ...] = ()
-    write: Callable[[Wording, Paper], Passage | None]
+    write: Callable[[Wording, Paper], Passage | None] | None = None
     """Return the passage, or ``None`` if the study does not use the method."""

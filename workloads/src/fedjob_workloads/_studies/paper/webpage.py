@@ -4,19 +4,29 @@
 beside the one from the whole formula.
 """
 
+from collections.abc import Mapping
+
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import Page
 from fedjob_protocol._schemas.study_result import HypothesisTest
+from fedjob_workloads._studies.paper.chapters import chapters
 from fedjob_workloads._studies.paper.document import Paper
 
 
 def study_page(report: Paper) -> Page:
-    """Return the template, with the crude estimates by term and the function that formats a test."""
-    crude = {coefficient.term: coefficient for coefficient in report.crude or ()}
-    return Page(
-        templates(__package__).get_template("study.html"),
-        {"report": report, "crude": crude, "statistic": _statistic_text},
-    )
+    """Return the template, with the further models of a plan and the functions that it calls."""
+    values = {
+        "report": report,
+        "chapters": list(chapters(report)),
+        "without_prefix": _without_prefix,
+        "statistic": _statistic_text,
+    }
+    return Page(templates(__package__).get_template("study.html"), values)
+
+
+def _without_prefix(figures: Mapping[str, str], prefix: str) -> dict[str, str]:
+    """Return the figures of one further model, by their names in its own report."""
+    return {name.removeprefix(prefix): svg for name, svg in figures.items() if name.startswith(prefix)}
 
 
 def _statistic_text(test: HypothesisTest) -> str:

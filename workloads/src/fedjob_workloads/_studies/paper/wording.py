@@ -4,17 +4,21 @@
 columns and values as the sites' files do. A *key* is such a name in normalised spelling.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
 
 from fedjob_operator._report.job_results import JobResults
+from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.terms import Formula, label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL, Selection, StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._tables.keys import value_key
+from fedjob_protocol._tables.summary import YES
 from fedjob_workloads._studies.paper.names import Names
 
 
@@ -25,11 +29,14 @@ class _ModelWords(NamedTuple):
 
 
 _MODELS: Final = {
+    "": _ModelWords("Regression", None),  # it failed before its kind was known
     ORDINAL: _ModelWords("Proportional-odds regression", "common odds ratio"),
     FINE_GRAY: _ModelWords("Fine\N{EN DASH}Gray regression", "subdistribution hazard ratio"),
     NEGATIVE_BINOMIAL: _ModelWords("Negative binomial regression", "rate ratio", "log rate"),
 }
 """The models that only studies have. The registry names the others."""
+_DIVIDED_DAYS: Final = {r"365(\.2\d*)?": "years", r"30\.4\d*": "months"}
+"""The unit of a time by its divisor, as in ``days / 365.25``."""
 
 
 @dataclass(frozen=True)
@@ -42,20 +49,50 @@ class Wording:
     names: Names
 
     @cached_property
+    def columns(self) -> list[str]:
+        """The keys of the columns that a dot in a formula can stand for."""
+        preparation = self.job_results.preparation
+        return [feature.key for feature in preparation.features] if preparation else []
+
+    @cached_property
+    def selection(self) -> Selection:
+        """The variables of the model."""
+        return self.settings.selection(self.columns)
+
+    @property
     def formula(self) -> Formula:
         """The parsed formula, in which a dot is replaced by the columns that it stands for."""
-        preparation = self.job_results.preparation
-        features = preparation.features if preparation else ()
-        return self.settings.selection(feature.key for feature in features).formula
+        return self.selection.formula
+
+    @property
+    def client_rows(self) -> dict[int, int]:
+        """The analysed rows of each client that has any. The sites of a project keep these numbers."""
+        if self.job_results.clearance:
+            return {}
+        stored = dict(enumerate(self.result.flow.by_client or ()))  # only a plan has them
+        sizes = stored or {update.client: update.examples for update in self.job_results.final.contributors}
+        return {client: rows for client, rows in sizes.items() if rows}
+
+    @property
+    def by(self) -> str | None:
+        """The variable whose groups are the arms."""
+        return label((self.selection.by,)) if self.selection.by else None
 
     @property
     def title(self) -> str:
         """The title of the report, such as "Logistic regression of died = yes"."""
+        outcome = self.event_title or self.outcome_title
+        weights = ", with propensity weights" if self.settings.propensity else ""
         if not self.is_survival:
-            return f"{self.model} of {self.event or self.outcome}"
+            return f"{self.model} of {outcome}{weights}"
         if self.formula.terms:
-            return f"{self.model} of the time to {self.event}"
-        return f"Time to {self.event}"
+            return f"{self.model} of the time to {outcome}{weights}"
+        return f"Time to {outcome}"
+
+    @property
+    def model_name(self) -> str:
+        """The model as a manifest names it. The result counts that of Fine and Gray as a Cox model."""
+        return FINE_GRAY if self.settings.model == FINE_GRAY else self.result.model
 
     @property
     def model(self) -> str:
@@ -65,7 +102,7 @@ class Wording:
     @property
     def _model_words(self) -> _ModelWords:
         traits = model_traits(self.result.model)
-        return _MODELS.get(self.result.model) or _ModelWords(traits.title, traits.ratio, traits.predictor)
+        return _MODELS.get(self.model_name) or _ModelWords(traits.title, traits.ratio, traits.predictor)
 
     @property
     def outcome(self) -> str:
@@ -82,6 +119,26 @@ class Wording:
         return self.outcome if is_condition else f"{self.outcome} = {values}"
 
     @property
+    def outcome_title(self) -> str:
+        """The outcome with the user's label and unit."""
+        return self.names.title(self.outcome)
+
+    @property
+    def event_title(self) -> str | None:
+        """The event with the user's labels: that of its value, or that of a yes-or-no outcome."""
+        events = self.result.events
+        if not events:
+            return None
+        values = self.outcome_titles(events, " or ")
+        noun = self.names.noun(self.outcome)
+        is_yes = value_key(values) == YES
+        if values != self.outcome_values(events, " or ") and not is_yes:
+            return values
+        if noun == self.outcome:
+            return self.event
+        return noun if is_yes else f"{noun} = {values}"
+
+    @property
     def is_survival(self) -> bool:
         """True if the outcome is the time to an event."""
         return bool(self.time)
@@ -94,11 +151,27 @@ class Wording:
     @property
     def time_axis(self) -> str:
         """The label of an axis of survival times."""
-        return f"Time: {self.time}"
+        noun = self.names.noun(self.time)
+        if noun == self.time:
+            return f"Time ({self._time_unit or self.time})"
+        return f"{noun} ({self._time_unit})" if self._time_unit else noun
+
+    @property
+    def _time_unit(self) -> str:
+        time = unwrapped(self.formula.time) if self.formula.time else None
+        divisor = time.arguments[1].text if time and time.is_call("/") else ""
+        implied = (unit for pattern, unit in _DIVIDED_DAYS.items() if re.fullmatch(pattern, divisor))
+        return self.names.unit(self.time) or next(implied, "")
+
+    def moment(self, time: float) -> str:
+        """Return a survival time in words, such as "5 years"."""
+        return f"{time:g} {self._time_unit}" if self._time_unit else f"time {time:g}"
 
     @property
     def ratio(self) -> str | None:
         """The meaning of the exponential of a coefficient, such as "odds ratio", if it has one."""
+        if self.settings.competing and self.model_name != FINE_GRAY:
+            return "cause-specific hazard ratio"
         return "risk ratio" if self._estimates_risks else self._model_words.ratio
 
     @property
@@ -119,3 +192,13 @@ class Wording:
     def outcome_values(self, keys: Iterable[str], separator: str) -> str:
         """List values of the outcome as the files spell them."""
         return separator.join(self.names.level(self.result.outcome.column, key) for key in keys)
+
+    def outcome_titles(self, keys: Iterable[str], separator: str) -> str:
+        """List values of the outcome with the user's labels."""
+        return separator.join(self.names.labels.level(self.outcome, self.outcome_values([key], "")) for key in keys)
+
+    def explained(self, name: str) -> str:
+        """Return a variable for the Methods, with the name that formulas use, as in "Weight gain (wt82_71, kg)"."""
+        noun = self.names.noun(name)
+        details = ", ".join(filter(None, ("" if noun == name else name, self.names.unit(name))))
+        return f"{noun} ({details})" if details else noun

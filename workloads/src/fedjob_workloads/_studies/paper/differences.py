@@ -1,0 +1,256 @@
+"""Decide which counts of a plan's further models to hide, so that no difference between two counts is small.
+
+If the main model has 500 rows and one with a further covariate has 498, then 2 patients lack that covariate. The same
+goes for events and arms, for a subgroup against its line in Table 1, and for the sum of subgroups against the whole.
+
+The main model shows what it would show alone. Each further one is compared with all that is shown before it. The result
+does not say which rows two models share, so counts are compared unless their subsets plainly exclude each other.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from itertools import product
+from typing import Final, Literal, NamedTuple, TypeAlias
+
+from fedjob_operator._report.document import ArmRow, ArmTable, ArmVariable, Report
+from fedjob_operator._report.suppression import is_small
+from fedjob_protocol._formula.functions import unwrapped
+from fedjob_protocol._formula.terms import label
+from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_protocol._schemas.study_result import TableOne
+from fedjob_protocol._tables.keys import value_key
+from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, arm_table, has_hidden
+from fedjob_workloads._studies.paper.wording import Wording
+
+Counts: TypeAlias = Literal["rows", "events", "arms", "events by arm", "exclusions"]
+"""A kind of count, which a model shows or hides as a whole."""
+_IMPLIED: Final[Mapping[Counts, tuple[Counts, ...]]] = {
+    "rows": ("events", "arms", "events by arm", "exclusions"),
+    "events": ("events by arm",),
+    "arms": ("events by arm",),
+}
+"""For a kind: those whose sums or percentages would reveal it."""
+_OPPOSITES: Final = ({"==", "!="}, {"<", ">="}, {">", "<="}, {"<", ">"})
+
+
+class _Cell(NamedTuple):
+    """The meaning of a count."""
+
+    kind: Counts
+    variable: str = ""
+    level: str = ""
+    is_complement: bool = False
+    """True for the rows without the event."""
+
+
+_ROWS: Final = _Cell("rows")
+
+
+@dataclass(frozen=True, slots=True)
+class _Tally:
+    """The counts of one set of rows."""
+
+    counts: Mapping[_Cell, int]
+    conditions: tuple[Node, ...] = ()
+    """The conditions of its subset, other than those of the main model."""
+
+
+class ShownCounts:
+    """The counts that a plan's report shows so far."""
+
+    def __init__(self, main: Wording, report: Report) -> None:
+        self._main = main
+        self._report = report
+        self._min_count = report.min_cell
+        self._table = arm_table(main.result, main.by, main.names, report.min_cell)
+        flow = main.result.flow
+        stages = [flow.offered, flow.eligible, *(flow.eligible - rows for rows in flow.missing.values())]
+        levels = {
+            _Cell("arms", variable.name, row.name): row.overall.count
+            for variable in self._table.variables
+            for row in variable.levels
+            if row.overall.count is not None
+        }
+        self._models = [_Tally(levels | _counts(main))]
+        self._shown = [*self._models, *(_Tally({_ROWS: rows}) for rows in stages)]
+
+    def add(self, model: Wording) -> frozenset[Counts]:
+        """Return the kinds of count that a further model must hide, and remember the others."""
+        inherited = {node.key for node in _conditions(self._main.settings.subset)}
+        conditions = tuple(node for node in _conditions(model.settings.subset) if node.key not in inherited)
+        tally = _Tally(_counts(model), conditions)
+        eligible = _Tally({_ROWS: model.result.flow.eligible}, conditions)
+        others = [*self._shown, *self._lines_of_table_one(model, tally)]
+
+        hidden = set(self._revealing(tally, others))
+        if conditions or tally.counts != _counts(self._main):
+            hidden.update(self._covers(model, conditions))
+        if model.result.flow.joins_exclusions or any(self._revealing(eligible, others)):
+            hidden.add("exclusions")
+        for kind, implied in _IMPLIED.items():
+            if kind in hidden:
+                hidden.update(implied)
+
+        shown = {cell: count for cell, count in tally.counts.items() if cell.kind not in hidden}
+        self._models.append(replace(tally, counts=shown))
+        self._shown.append(self._models[-1])
+        if "exclusions" not in hidden and eligible.counts[_ROWS] != tally.counts[_ROWS]:
+            self._shown.append(eligible)
+        return frozenset(hidden)
+
+    def _revealing(self, tally: _Tally, others: list[_Tally]) -> Iterator[Counts]:
+        """Yield the kind of each count that is small, or nearly another one, alone or with other subgroups."""
+        columns = _columns(tally.conditions)
+        siblings = [other for other in others if columns & _columns(other.conditions)]
+        siblings = [other for other in siblings if other.conditions != tally.conditions]
+        comparable = [other for other in others if _may_be_nested(tally, other)]
+        repeated = {
+            item for model in self._models if model.conditions == tally.conditions for item in model.counts.items()
+        }
+        for cell, count in tally.counts.items() - repeated:
+            sums = {0}
+            for sibling in siblings:
+                sums |= {total + sibling.counts.get(cell, 0) for total in sums}
+            differences = [abs(other.counts[cell] - count) for other in comparable if cell in other.counts]
+            wholes = [other.counts[cell] for other in comparable if cell in other.counts and other not in siblings]
+            remainders = [whole - count - total for whole, total in product(wholes, sums)]
+            if any(is_small(rows, self._min_count) for rows in (count, *differences, *remainders)):
+                yield cell.kind
+
+    def _described(self, nodes: Iterable[Node | None]) -> list[ArmVariable]:
+        """Return the variables of Table 1 that share a column with some expressions."""
+        columns = _columns(nodes)
+        variables = (node for node in self._main.selection.variables if node.columns & columns)
+        names = {self._main.names.variable(label((node,))) for node in variables}
+        return [variable for variable in self._table.variables if variable.name in names]
+
+    def _lines_of_table_one(self, model: Wording, tally: _Tally) -> Iterator[_Tally]:
+        """Yield the lines of Table 1 that may count nearly the same rows or events as a model."""
+        by = self._table.by or ""
+        for variable in self._described(tally.conditions):
+            lines = [_line(row, by, "rows", "arms") for row in variable.levels]
+            yield from _unless_repeated(lines, tally)
+        if _columns(tally.conditions) & _columns([self._main.selection.by]):
+            sizes = filter(None, (cell.count for cell in self._table.rows.groups.values()))
+            yield from _unless_repeated([_Tally({_ROWS: rows}) for rows in sizes], tally)
+        for variable in self._described([model.formula.outcome]):
+            lines = [_line(row, by, "events", "events by arm") for row in variable.levels]
+            yield from _unless_repeated(lines, tally)
+        whole = self._shown[0].counts
+        for variable in self._described(model.selection.required):
+            gaps = _line(variable.missing, by, "rows", "arms").counts
+            yield _Tally({cell: whole[cell] - count for cell, count in gaps.items()})
+
+    def _covers(self, model: Wording, conditions: tuple[Node, ...]) -> Iterator[Counts]:
+        """Yield the kinds of count that could fill in a cell which the main model hides."""
+        table = self._table
+        for row in _count_rows(self._described(conditions)):
+            if has_hidden(row):
+                yield "rows" if row.overall == HIDDEN_CELL else "arms"
+        if any(row.overall == HIDDEN_CELL for row in _count_rows(self._described([model.selection.by]))):
+            yield "arms"
+        splits_arms = bool(_columns(conditions) & _columns([self._main.selection.by]))
+        if has_hidden(table.rows):
+            yield "rows" if splits_arms else "arms"
+        outcomes = _count_rows(self._described([model.formula.outcome]))
+        if table.events and model.formula.outcome.columns & self._main.formula.outcome.columns:
+            outcomes.append(table.events)
+        for row in filter(has_hidden, outcomes):
+            yield "events" if splits_arms or row.overall == HIDDEN_CELL else "events by arm"
+        flow = self._report.flow
+        if flow is None or flow.offered is None or flow.joins_exclusions or None in flow.missing.values():
+            yield "exclusions"
+        if SITE in _columns(conditions):
+            sizes = self._main.client_rows.values()
+            if any(is_small(rows, self._min_count) for rows in sizes):
+                yield "rows"
+            if any(variable.hidden_sites for variable in self._report.table1):
+                yield from ("events", "arms")
+
+
+def without_counts(table: ArmTable, hidden: frozenset[Counts]) -> ArmTable:
+    """Return the rows and events by arm, without the hidden kinds."""
+
+    def line(row: ArmRow, overall: Counts, by_arm: Counts) -> ArmRow:
+        groups = dict.fromkeys(row.groups, HIDDEN_CELL) if by_arm in hidden else row.groups
+        return ArmRow(name=row.name, groups=groups, overall=HIDDEN_CELL if overall in hidden else row.overall)
+
+    events = line(table.events, "events", "events by arm") if table.events else None
+    return table.model_copy(update={"rows": line(table.rows, "rows", "arms"), "events": events})
+
+
+def _counts(model: Wording) -> dict[_Cell, int]:
+    flow = model.result.flow
+    baseline = model.result.baseline or TableOne()
+    counts = {_ROWS: flow.analysed, _Cell("exclusions"): flow.eligible - flow.analysed}
+    if baseline.events is not None:
+        counts[_Cell("events")] = baseline.events
+        counts[_Cell("events", is_complement=True)] = flow.analysed - baseline.events
+    by = model.names.variable(model.by or "")
+    for group in baseline.groups:
+        level = model.names.level_of(by, group.level)
+        counts[_Cell("arms", by, level)] = group.rows
+        if group.events is not None:
+            counts[_Cell("events by arm", by, level)] = group.events
+            counts[_Cell("events by arm", by, level, is_complement=True)] = group.rows - group.events
+    return counts
+
+
+def _count_rows(variables: Iterable[ArmVariable]) -> list[ArmRow]:
+    return [row for variable in variables for row in (*variable.levels, variable.missing)]
+
+
+def _line(row: ArmRow, by: str, overall: Counts, by_arm: Counts) -> _Tally:
+    cells = {_Cell(overall): row.overall, **{_Cell(by_arm, by, arm): cell for arm, cell in row.groups.items()}}
+    return _Tally({meaning: cell.count for meaning, cell in cells.items() if cell.count is not None})
+
+
+def _unless_repeated(lines: list[_Tally], tally: _Tally) -> list[_Tally]:
+    """Return a variable's lines, or none if a model only repeats one of them, and so tells nothing new."""
+    is_repeated = any(line.counts and line.counts.items() <= tally.counts.items() for line in lines)
+    return [] if is_repeated else lines
+
+
+def _conditions(subset: Node | None) -> list[Node]:
+    """Split a subset at each ``&``."""
+    if subset is None:
+        return []
+    node = unwrapped(subset)
+    if node.is_call("&"):
+        return [condition for argument in node.arguments for condition in _conditions(argument)]
+    return [node]
+
+
+def _columns(nodes: Iterable[Node | None]) -> set[str]:
+    columns: set[str] = set()
+    for node in filter(None, nodes):
+        columns |= node.columns
+        if any(part.is_constant(SITE) for part in node.walk()):
+            columns.add(SITE)
+    return columns
+
+
+def _may_be_nested(first: _Tally, second: _Tally) -> bool:
+    """Return whether one set of rows may lie within the other, so that their differences count patients."""
+    if not first.conditions or not second.conditions:
+        return True
+    if any(
+        _excludes(one, other) or _excludes(other, one) for one, other in product(first.conditions, second.conditions)
+    ):
+        return False
+    sizes = [cell for cell in first.counts if cell in second.counts and cell.kind in ("rows", "arms")]
+    differences = [first.counts[cell] - second.counts[cell] for cell in sizes]
+    return min(differences, default=0) >= 0 or max(differences) <= 0
+
+
+def _excludes(one: Node, other: Node) -> bool:
+    """Return whether two conditions are opposites, or ask for different values of one variable."""
+    if one.is_call("!"):
+        return unwrapped(one.arguments[0]).key == other.key
+    if len(one.arguments) != 2 or len(other.arguments) != 2 or one.arguments[0].key != other.arguments[0].key:
+        return False
+    values = (one.arguments[1], other.arguments[1])
+    if values[0].key == values[1].key:
+        return {one.name, other.name} in _OPPOSITES
+    is_written_alike = value_key(values[0].text.strip("\"'")) == value_key(values[1].text.strip("\"'"))
+    return one.name == other.name == "==" and not _columns(values) and not is_written_alike

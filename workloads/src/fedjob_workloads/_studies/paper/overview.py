@@ -1,0 +1,196 @@
+"""Compare the effect of the exposure across the models of a plan, in one table and in forest plots.
+
+A model's *exposure* is its ``effect``, or else its ``by``, or else the first term of the main model. All figures come
+from the models' finished reports, so the overview shows nothing that these hide.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from fedjob_operator._report.document import Coefficient
+from fedjob_operator._report.numerals import count_text, p_text
+from fedjob_protocol._formula.terms import label
+from fedjob_protocol._schemas.study_plan import MAIN
+from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._studies.paper.document import Paper
+from fedjob_workloads._studies.paper.exhibits import (
+    Exhibit,
+    Forest,
+    ForestLine,
+    TableRow,
+    TextTable,
+    interval_text,
+    table_row,
+)
+from fedjob_workloads._studies.paper.passages import stored_records
+from fedjob_workloads._studies.paper.topics.overview import ModelEffect
+from fedjob_workloads._studies.paper.wording import Wording
+
+_FAILED: Final = "not fitted"
+_MAX_EXPONENT: Final = 700
+
+
+def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple[list[ModelEffect], list[Exhibit]]:
+    """Return the records and exhibits. ``words`` lacks the models without any result."""
+    records = []
+    for name, paper in papers.items():
+        model: dict[str, Any] = {"model": name or None}
+        if paper.flow:
+            outcome = words[name].event_title or words[name].outcome_title
+            model |= {"rows": paper.flow.analysed, "events": paper.flow.events, "outcome": outcome}
+        if paper.failure is None:
+            estimates = list(_estimates(paper, words[name], _exposure(words[name], words[MAIN])))
+        else:
+            estimates = [{"reason": paper.failure}]
+        records += [ModelEffect(**model, **estimate) for estimate in estimates or [{}]]
+    layout = _Layout(records, papers)
+    return records, [layout.table(), *layout.forests()]
+
+
+def _exposure(words: Wording, main: Wording) -> str:
+    first_term = label(main.formula.terms[0]) if main.formula.terms else ""
+    return words.names.shown(words.settings.effect or words.by or main.by or first_term)
+
+
+def _estimates(paper: Paper, words: Wording, exposure: str) -> Iterator[dict[str, Any]]:
+    """Yield a model's marginal effects, and its coefficients of the exposure unless those say the same or less."""
+    marginal = [record for record in stored_records(paper, "effects") if record.get("estimate") is not None]
+    if not paper.ratio:
+        marginal = [record for record in marginal if record["measure"] == "difference"]
+    for term in paper.terms:
+        if name_key(term.column or "") != name_key(exposure) or not _is_whole_effect(term, words):
+            continue
+        if not marginal or (paper.ratio and term.column not in paper.conditions):
+            yield _of_coefficient(term, paper)
+    for record in marginal:
+        yield _of_marginal_effect(record, words, exposure)
+
+
+def _is_whole_effect(term: Coefficient, words: Wording) -> bool:
+    """Return whether a coefficient is a comparison, and no other term, such as a square, has the same columns."""
+    variables = [parts[0] for parts in words.formula.terms if len(parts) == 1]
+    own = [node.columns for node in variables if words.names.shown(label((node,))) == term.column]
+    is_alone = sum(node.columns in own for node in variables) == 1
+    return is_alone and not term.is_spline and (term.level is None or term.reference is not None)
+
+
+def _of_coefficient(term: Coefficient, paper: Paper) -> dict[str, Any]:
+    figures = term.model_dump(include={"estimate", "low", "high"}, exclude_none=True)
+    if paper.ratio:
+        figures = {name: math.exp(min(value, _MAX_EXPONENT)) for name, value in figures.items()}
+    column = term.column or ""
+    difference = "risk difference" if paper.model and paper.model.event else "mean difference"
+    return {
+        "contrast": f"{paper.words.noun(column)}, {term.contrast}",
+        "condition": paper.conditions.get(column),
+        "measure": paper.ratio or difference,
+        "p": term.p,
+        "reason": term.reason,
+        **figures,
+    }
+
+
+def _of_marginal_effect(record: Mapping[str, Any], words: Wording, exposure: str) -> dict[str, Any]:
+    labels = words.names.labels
+    level, reference = (labels.level(exposure, record[key]) for key in ("level", "reference"))
+    measure = f"{'risk' if words.event else 'mean'} {record['measure']}"
+    if record.get("time") is not None:
+        measure += f" at {words.moment(record['time'])}"
+    figures = {key: record.get(key) for key in ("estimate", "low", "high", "p")}
+    return {"contrast": f"{labels.noun(exposure)}, {level} vs {reference}", "measure": measure, **figures}
+
+
+class _Layout:
+    """The exhibits of the overview. Whatever all lines share stands in the caption."""
+
+    def __init__(self, records: Sequence[ModelEffect], papers: Mapping[str, Paper]) -> None:
+        self._records = records
+        self._papers = papers
+        self._has_events = any(paper.model and paper.model.event for paper in papers.values())
+
+    def table(self) -> TextTable:
+        measure = _shared(self._records, "measure")
+        legend = "CI: confidence interval. Each model has its own complete rows, and its own section below."
+        rows = list(self._rows())
+        if any(count_text(None) in row.cells for row in rows):
+            legend += " \N{EN DASH} Hidden: it would give a small count away, alone or as a difference between models."
+        counts = ("Rows", "Events") if self._has_events else ("Rows",)
+        return TextTable(
+            caption=_caption(self._records),
+            columns=("Model", *counts, f"{_capitalised(measure or 'estimate')} (95 % CI)", "p"),
+            rows=tuple(rows),
+            legend=legend,
+            is_printed=True,
+        )
+
+    def _rows(self) -> Iterator[TableRow]:
+        for name, paper in self._papers.items():
+            own = [record for record in self._records if (record.model or MAIN) == name]
+            counts = [count_text(own[0].rows) if paper.flow else ""]
+            if self._has_events:
+                counts.append(count_text(own[0].events) if paper.model and paper.model.event else "")
+            title = _name(own[0], self._records)
+            if len(own) == 1 and not _details(own[0], self._records):
+                yield table_row(title, *counts, self._figures(own[0]), p_text(own[0].p))
+                continue
+            yield table_row(title, *counts)
+            for record in own:
+                cells = (*[""] * len(counts), self._figures(record), p_text(record.p))
+                yield table_row(_details(record, self._records), *cells, is_indented=True)
+
+    def _figures(self, record: ModelEffect) -> str:
+        if record.measure:
+            return interval_text(record.estimate, record.low, record.high)
+        return _FAILED if record.reason else "no single estimate"
+
+    def forests(self) -> Iterator[Forest]:
+        """Yield a plot for each measure that several models have. Means of different outcomes share no axis."""
+        groups: dict[tuple[str, str | None], list[ModelEffect]] = {}
+        for record in self._records:
+            if record.measure:
+                outcome = record.outcome if record.measure == "mean difference" else None
+                groups.setdefault((record.measure, outcome), []).append(record)
+        comparable = [(measure, own) for (measure, _), own in groups.items() if len({each.model for each in own}) > 1]
+        for number, (measure, records) in enumerate(comparable, 1):
+            is_ratio = "ratio" in measure.split()
+            axis = ", on a logarithmic axis" if is_ratio else ""
+            yield Forest(
+                name="overview" if number == 1 else f"overview-{number}",
+                caption=f"{_caption(records)}. Lines are 95 % confidence intervals{axis}.",
+                heading="Model",
+                measure=_capitalised(measure),
+                lines=tuple(self._line(record, records) for record in records),
+                is_ratio=is_ratio,
+            )
+
+    def _line(self, record: ModelEffect, records: Sequence[ModelEffect]) -> ForestLine:
+        text = ": ".join(filter(None, (_name(record, records), _details(record, records))))
+        figures = record.model_dump(include={"estimate", "low", "high"})
+        return ForestLine(label=text, text=self._figures(record), **figures)
+
+
+def _shared(records: Sequence[ModelEffect], field: str) -> str | None:
+    """Return the value of a field if all records that have one agree."""
+    values = {getattr(record, field) for record in records} - {None}
+    return values.pop() if len(values) == 1 else None
+
+
+def _caption(records: Sequence[ModelEffect]) -> str:
+    subject = _shared(records, "contrast") or "Estimates"
+    outcome = _shared(records, "outcome")
+    return f"{subject}, in each model of {outcome}" if outcome else f"{subject}, in each model"
+
+
+def _name(record: ModelEffect, records: Sequence[ModelEffect]) -> str:
+    name = record.model or "Main model"
+    return name if _shared(records, "outcome") or not record.outcome else f"{name} \N{EN DASH} {record.outcome}"
+
+
+def _details(record: ModelEffect, records: Sequence[ModelEffect]) -> str:
+    differing = [getattr(record, field) for field in ("contrast", "measure") if not _shared(records, field)]
+    return ", ".join(filter(None, (*differing, record.condition)))
+
+
+def _capitalised(text: str) -> str:
+    return text[0].upper() + text[1:]
