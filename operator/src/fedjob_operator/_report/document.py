@@ -21,6 +21,7 @@ from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
 
 HIDDEN: Final = "hidden, as it would give a small count away"
+DRAWN: Final = "drawn as a curve"
 CRUDE_LEGEND: Final = "A crude estimate is from the same rows, without the other terms."
 
 
@@ -407,6 +408,11 @@ class Report(Answer):
     def terms(self) -> list[Coefficient]:
         """The coefficients without the intercept."""
         return [coefficient for coefficient in self.coefficients if coefficient.column is not None]
+
+    @property
+    def listed_terms(self) -> list[Coefficient]:
+        """The lines of the table of estimates. A workload's report may join several terms in one."""
+        return self.terms
 
     @property
     def all_tests(self) -> dict[str, tuple[HypothesisTest, ...]]:

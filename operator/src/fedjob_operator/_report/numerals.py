@@ -3,7 +3,7 @@
 import math
 from typing import Final
 
-from fedjob_operator._report.document import HIDDEN, Coefficient
+from fedjob_operator._report.document import DRAWN, HIDDEN, Coefficient
 
 METRIC_TITLES: Final = {
     "auc": "AUC",
@@ -67,7 +67,7 @@ def p_text(p: float | None) -> str:
 def effect_text(coefficient: Coefficient, ratio: str | None) -> str:
     """Format an estimate as in "1.52 (1.10 to 2.09)". With the name of a ``ratio``, it is exponentiated first."""
     if coefficient.estimate is None:
-        return "hidden" if coefficient.reason == HIDDEN else "not estimable"
+        return {HIDDEN: "hidden", DRAWN: DRAWN}.get(coefficient.reason or "", "not estimable")
 
     def scaled(value: float) -> float:
         if not ratio:

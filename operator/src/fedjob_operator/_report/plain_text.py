@@ -36,7 +36,7 @@ def _coefficient_lines(report: Report) -> list[str]:
     if not report.coefficients:
         return []
     if report.terms:  # the coefficients without the intercept
-        terms = report.terms
+        terms = report.listed_terms
         ratio = report.ratio  # the name of an exponentiated coefficient, such as odds ratio
     else:  # there is only the intercept, whose exponential is no ratio
         terms = list(report.coefficients)

@@ -81,7 +81,7 @@ def test_the_page_offers_the_saved_figures_and_has_none_within_a_table(report, t
     links = re.findall(r'download="study-(.*?)" href=".*?base64,(.*?)"', page)
     assert {name: base64.b64decode(data) for name, data in links} == saved
     assert "Analysed: 303" in texts(saved["flow.svg"])
-    assert "arm, Placebo vs Drug" in texts(saved["forest.svg"])
+    assert "arm, Placebo vs Drug, where smoker is no" in " ".join(texts(saved["forest.svg"]))
     assert "<svg" not in "".join(re.findall(r"(?s)<table.*?</table>", page))
 
 

@@ -9,7 +9,7 @@ from typing import Self
 from pydantic import ConfigDict, Field
 from typing_extensions import override
 
-from fedjob_operator._report.document import Coefficient, Report
+from fedjob_operator._report.document import DRAWN, Coefficient, Report
 from fedjob_protocol.wire import Answer, is_absent
 from fedjob_workloads._studies.paper.exhibits import Exhibit
 from fedjob_workloads._studies.paper.labels import Labels, labels_of
@@ -80,6 +80,21 @@ class Paper(Report):
     def crude_by_term(self) -> dict[str, Coefficient]:
         """The estimates from each term alone."""
         return {coefficient.term: coefficient for coefficient in self.crude or ()}
+
+    @property
+    @override
+    def listed_terms(self) -> list[Coefficient]:
+        """The terms, with one line for each spline that a figure shows. Its p value is that of the joint test."""
+        joint = {test.name: test.p for test in self.tests or ()}
+        lines = []
+        for term in self.terms:
+            name = term.column or ""
+            whole = Coefficient(term=self.words.noun(name), column=name, reason=DRAWN, p=joint.get(name))
+            if not (term.is_spline and term.contrast == "curve"):
+                lines.append(term)
+            elif whole not in lines:
+                lines.append(whole)
+        return lines
 
     def arm(self, level: str) -> str:
         """Return a value of ``by`` as a heading."""

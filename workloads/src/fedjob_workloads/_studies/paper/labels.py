@@ -15,7 +15,6 @@ _FORMS: Final = {
     r"i\(([^()]+)\^2\)": "{}, squared",
     r"i\(([^()]+)\^3\)": "{}, cubed",
     r"log\(([^(),]+)\)": "{}, logarithm",
-    r"[nb]s\(([^(),]+),.*\)": "{}, spline",
 }
 """The usual functions of one column, which take their labels from it."""
 
@@ -38,6 +37,8 @@ class Labels:
         if len(parts) > 1:
             nouns = [self.noun(part) for part in parts]
             return variable if nouns == parts else " \N{MULTIPLICATION SIGN} ".join(nouns)
+        if spline := re.fullmatch(r"[nb]s\(([^(),]+|\w+\([^()]+\)),.*\)", variable):  # the Methods have its knots
+            return f"{self.noun(spline[1])} (spline)"
         for pattern, form in _FORMS.items():
             match = re.fullmatch(pattern, key)
             if match and match[1] in self._labels:
