@@ -101,7 +101,7 @@ def _expressions(selection: Selection) -> Iterator[tuple[InputKind, Node]]:
     is_survival = selection.formula.time is not None
     if is_survival and len(event.columns) == 1 and not functions.source_column(event):
         yield InputKind.EVENT, event
-    for variable in distinct([*selection.formula.variables, *selection.computed_descriptions]):
+    for variable in distinct([*selection.modelled, *selection.computed_descriptions]):
         if functions.source_column(variable):
             continue  # the survey compares it
         yield from ((InputKind.DATE, column) for column in _columns(variable))  # any of them may have dates

@@ -117,7 +117,7 @@ class TableOneSection(Section):
         view = self.view
         if not view.parameters.has_table_one:  # a further model of a plan has only its rows and events by group
             return []
-        nodes = [node for variable in view.formula.variables for node in self._shown_for(variable)]
+        nodes = [node for variable in view.selection.modelled for node in self._shown_for(variable)]
         nodes += view.selection.described
         # Leave out the column of the groups, the time of entry and all dates. The outcome stays even if it is `by`.
         hidden = {node.key for node in (view.selection.by, view.formula.start) if node}
