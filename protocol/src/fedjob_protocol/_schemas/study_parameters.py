@@ -31,6 +31,7 @@ from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
 from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
 from fedjob_protocol._schemas.study_derived import Derived, Expression, grouping
+from fedjob_protocol._schemas.study_effects import check_effect
 from fedjob_protocol._schemas.study_plan import (
     MAIN,
     MAX_MODELS,
@@ -169,6 +170,7 @@ class StudyParameters(Message):
         if self.site_estimates and self.by is None:
             raise ValueError("siteEstimates needs by; name the column of the treatment")
         check_propensity(self)
+        check_effect(self)
         self._check_validation(formula)
 
     def _check_validation(self, formula: Formula) -> None:
@@ -359,7 +361,8 @@ class Selection:
         """The variables of the formula, then each column that they read or that Table 1 describes."""
         columns = (node for variable in self.modelled for node in variable.walk() if node.kind == "Column")
         derived = (node for variable in self.modelled for node in visible_columns(variable))
-        further = distinct([self.by, *self.described, *derived])
+        treatment = self.parameters.variable(self.parameters.effect) if self.parameters.effect else None
+        further = distinct([self.by, *self.described, *derived, treatment])
         inputs = (node for variable in further for node in variable.walk() if node.kind == "Column")
         return distinct([*self.modelled, *columns, *further, *inputs])
 

@@ -14,8 +14,10 @@ from typing import Final, Literal
 
 from pydantic import Field
 
+from fedjob_protocol._schemas.study_effects import Covariance, Spline, TreatmentEffects
 from fedjob_protocol._schemas.study_propensity import Propensity
 from fedjob_protocol._schemas.study_terms import Effect as Effect  # noqa: PLC0414 - exported
+from fedjob_protocol._schemas.study_terms import HypothesisTest as HypothesisTest  # noqa: PLC0414 - exported
 from fedjob_protocol._schemas.study_terms import Part as Part  # noqa: PLC0414 - exported
 from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol.wire import Answer, Line, is_absent
@@ -57,18 +59,6 @@ class Coefficient(Answer):
     """From the same rows, with this term alone beside offsets, strata and a random intercept."""
     within_sites: Effect | None = None
     """The effect in a model with a baseline for each site, if the formula has none."""
-
-
-class HypothesisTest(Answer):
-    """A test of a term, of the curves, or of the sites."""
-
-    name: Line
-    method: Literal["F", "LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ", "Gray"]
-    statistic: float
-    """F, or else chi-squared."""
-    degrees_of_freedom: int
-    residual_degrees_of_freedom: int | None = None
-    p: float
 
 
 class Regression(Answer):
@@ -240,6 +230,9 @@ class StudyResult(Answer):
     baseline: TableOne | None = None
     survival: Survival | None = None
     heterogeneity: tuple[Heterogeneity, ...] = ()
+    effects: TreatmentEffects | None = Field(default=None, exclude_if=is_absent)
+    splines: tuple[Spline, ...] | None = Field(default=None, exclude_if=is_absent)
+    covariance: Covariance | None = Field(default=None, exclude_if=is_absent)
     propensity: Propensity | None = Field(default=None, exclude_if=is_absent)
     warnings: tuple[Line, ...] = ()
     notes: tuple[Line, ...] = ()

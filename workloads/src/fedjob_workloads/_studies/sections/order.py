@@ -7,6 +7,7 @@ of the warnings and notes, and decides which computations wait if an upload is f
 from typing import Final
 
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.sections.effects import EffectsSection
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.heterogeneity import HeterogeneitySection
 from fedjob_workloads._studies.sections.propensity import PropensitySection
@@ -20,5 +21,6 @@ SECTIONS: Final[tuple[type[Section], ...]] = (
     PropensitySection,
     RegressionSection,
     SurvivalSection,
+    EffectsSection,
     HeterogeneitySection,
 )

@@ -84,11 +84,11 @@ class RegressionSection(Section):
 
     @override
     def results(self) -> Mapping[str, Any]:
-        return {"regression": self._regression}
+        return {"regression": self.regression}
 
     @override
     def warnings(self) -> Iterator[str]:
-        yield from regression_warnings(self.view, self._regression)
+        yield from regression_warnings(self.view, self.regression)
         yield from self.model.warnings(self._estimates[MAIN])
 
     @override
@@ -245,7 +245,8 @@ class RegressionSection(Section):
         return null.deviance
 
     @cached_property
-    def _regression(self) -> Regression:
+    def regression(self) -> Regression:
+        """The stored result, once all fits are done."""
         main = self._estimates[MAIN]
         if not main.has_converged:
             raise AlgorithmError(f"{NOT_CONVERGED}; look for extreme values, or use fewer terms")

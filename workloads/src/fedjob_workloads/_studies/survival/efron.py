@@ -134,6 +134,12 @@ class EventTerms:
         """For each cell, the events that a row with the risk 1 expects there."""
         return self._by_cell(*self._inverses)
 
+    @property
+    def hazard_slopes(self) -> Floats:
+        """For each cell, how fast its slot's hazard falls as its risk grows. Without weights, that is the variance."""
+        plain, by_share, _ = self._inverse_squares
+        return self._by_cell(plain / self._totals, by_share / self._totals)
+
     def derivatives(self, weightings: Floats) -> dict[str, Any]:
         """Return the events' part of loss and information.
 

@@ -51,7 +51,7 @@ class EventTimes(Task):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         times = shared_times(frame, self.view.outcome)
         stops = times.stop[times.has_event]
-        local = timeline_of(self._strata(frame)[times.has_event], stops, events=np.ones(len(stops)), tolerance=0.0)
+        local = timeline_of(self.strata(frame)[times.has_event], stops, events=np.ones(len(stops)), tolerance=0.0)
         keys = np.column_stack([local.strata, _as_limbs(local.times)])
         cells, _ = self._shape(memory)
         table = sketch(keys, local.events, cells, salt=_attempt(memory))
@@ -91,7 +91,7 @@ class EventTimes(Task):
         assert timeline is not None
         timeline_bytes = [np.asarray(part).tobytes() for part in timeline]  # arrays cannot be hashed
         cache_key = (EVENT_TIMES, outcome, *self._levels.values(), *timeline_bytes)
-        return frame.once(cache_key, lambda: RiskSets(timeline, self._strata(frame), shared_times(frame, outcome)))
+        return frame.once(cache_key, lambda: RiskSets(timeline, self.strata(frame), shared_times(frame, outcome)))
 
     def _shape(self, memory: Memory) -> tuple[int, int]:
         capacity = min(CAPACITIES[_attempt(memory)], self.view.rows)
@@ -107,7 +107,7 @@ class EventTimes(Task):
             raise FormulaError(f"the strata have more than {1 << LIMB_BITS} combinations of levels; use fewer")
         return levels
 
-    def _strata(self, frame: Frame) -> Any:
+    def strata(self, frame: Frame) -> Any:
         """Return each row's stratum, numbered alike at all sites."""
         codes = np.zeros(len(frame), dtype=np.int64)
         for node, levels in self._levels.items():
