@@ -4,6 +4,7 @@ A study trains nothing at the sites, and ends when its estimates have converged.
 `RULES` when they validate a manifest, and when they show a job's progress.
 """
 
+import json
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
@@ -18,6 +19,8 @@ from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
 from fedjob_workloads._studies.design.table_parameters import contradictions
 
+MAX_SENT_BYTES: Final = 512 << 10
+"""Half of the answer in which a member gets its job."""
 _PARAMETERS: Final = "spec.strategy.parameters"
 
 
@@ -51,6 +54,9 @@ class StudyRules(WorkloadRules):
         except ValidationError:  # the check of any strategy's parameters reports it
             return
         has_members = any(group.external for group in spec.client_groups)
+        if has_members and (size := len(json.dumps(study.for_sites(), separators=(",", ":")))) > MAX_SENT_BYTES:
+            problem = f"take {size} bytes when they are parsed, but a site accepts {MAX_SENT_BYTES}"
+            yield Problem(_PARAMETERS, f"{problem}; divide the plan")
         methods = {model.validation.method for model in study.plan.values() if model.validation}
         has_few_sites = not has_members and num_clients(spec) < MIN_MASKED_SITES
         if LEAVE_SITE_OUT in methods and is_secure(spec) and has_few_sites:

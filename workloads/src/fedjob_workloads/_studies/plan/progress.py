@@ -10,7 +10,7 @@ wrong, and its difference from an earlier one could show the site's own sums.
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, Final
 
 import numpy as np
@@ -46,7 +46,8 @@ class Progress:
         if state.preparation is None:
             raise AlgorithmError("a study needs tables; set spec.data.name to table")
         self._preparation = state.preparation
-        self.selections = study.selections(feature.key for feature in state.preparation.features)
+        keys = tuple(feature.key for feature in state.preparation.features)
+        self.selections, self._factors_of_others = _columns_of_models(study, keys)
         self._positions = {name: position for position, name in enumerate(self.selections)}
         self._is_plan = bool(study.models)
         self._memories = _by_task(state.arrays)
@@ -132,10 +133,6 @@ class Progress:
         return self._preparation.model_copy(update={"design": design})
 
     @cached_property
-    def _factors_of_others(self) -> Mapping[str, frozenset[str]]:
-        return factors_of_others(self.selections)
-
-    @cached_property
     def _round(self) -> list[tuple[str, OpenTask]]:
         """The tasks of this round, with their models. Those that an upload has no room for wait for a later one."""
         tasks = []
@@ -191,6 +188,14 @@ class Progress:
 
     def _note(self, kind: str, model: str) -> str:
         return f"{kind}-{self._positions[model]}"
+
+
+@lru_cache(maxsize=4)  # they are the same in every round
+def _columns_of_models(
+    study: StudyParameters, keys: tuple[str, ...]
+) -> tuple[Mapping[str, Selection], Mapping[str, frozenset[str]]]:
+    selections = study.selections(keys)
+    return selections, factors_of_others(selections)
 
 
 def _check_dot(here: Selection, common: Selection) -> None:

@@ -12,6 +12,7 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import source_column
+from fedjob_protocol._formula.sites import names_sites
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas import withheld
@@ -61,10 +62,8 @@ class FlowSection(Section):
         yield from self._unknown_words()
         yield from self._event_warnings()
         yield from survival_warnings(view)
-        without_rows = [site_level(int(client)) for client in view.counts["clients"] if client not in view.sites]
-        if view.site_count < len(view.counts["clients"]):
-            names = SOME_SITE if view.clearance else shortened(without_rows, 5)
-            yield f"{names}: no complete row is in the subset; check the codes, units and gaps there"
+        if not self._selects_sites:
+            yield from self._empty_sites("check the codes, units and gaps there")
         if view.counts["partial"]:
             yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
         if flow.analysed < MIN_COMPLETE_SHARE * flow.eligible and not flow.joins_exclusions:
@@ -75,10 +74,24 @@ class FlowSection(Section):
     @override
     def notes(self) -> Iterator[str]:
         flow = self.flow
+        if self._selects_sites:
+            yield from self._empty_sites("it selects sites by name")
         if flow.joins_exclusions:
             yield f"rows outside the subset and rows with gaps are counted together, since {withheld.CAUSE}"
         elif flow.uncounted:
             yield f"the gaps in {shortened(flow.uncounted, 10)} are not counted, since {withheld.CAUSE}"
+
+    @property
+    def _selects_sites(self) -> bool:
+        subset = self.view.parameters.subset
+        return subset is not None and names_sites(subset)
+
+    def _empty_sites(self, comment: str) -> Iterator[str]:
+        view = self.view
+        without_rows = [site_level(int(client)) for client in view.counts["clients"] if client not in view.sites]
+        if view.site_count < len(view.counts["clients"]):
+            names = SOME_SITE if view.clearance else shortened(without_rows, 5)
+            yield f"{names}: no complete row is in the subset; {comment}"
 
     def _unexpected_exclusions(self) -> Iterator[str]:
         """Warn of rows that are left out although the model's columns have values in them."""
