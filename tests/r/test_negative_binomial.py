@@ -25,13 +25,17 @@ CASES = [  # terms, theta, typical count, errors
 R = """
 lapply(jsonlite::read_json("cases.json"), function(case) {
   rows <- read.csv(case$file, na.strings = ""); rows$.site <- factor(rows$centre)
-  fit <- MASS::glm.nb(as.formula(case$formula), rows, control = glm.control(epsilon = 1e-14, maxit = 100))
-  # glm.nb takes the error of theta from the step before the last, at a fixed tolerance.
-  theta <- MASS::theta.ml(fit$y, fitted(fit), limit = 100, eps = 1e-9)
-  covariance <- switch(case$errors, model = vcov(fit), robust = sandwich::sandwich(fit),
+  exact <- glm.control(epsilon = 1e-14, maxit = 100)
+  fit <- MASS::glm.nb(as.formula(case$formula), rows, control = exact)
+  # glm.nb ends its search for theta at a fixed tolerance of 1e-4, so its two steps are repeated with a smaller one.
+  for (again in 1:3) {
+    theta <- MASS::theta.ml(fit$y, fitted(fit), limit = 100, eps = 1e-9)
+    fit <- glm(formula(fit), MASS::negative.binomial(c(theta)), rows, start = coef(fit), control = exact)
+  }
+  covariance <- switch(case$errors, model = vcov(fit, dispersion = 1), robust = sandwich::sandwich(fit),
     cluster = sandwich::vcovCL(fit, rows[names(fit$y), "family"], type = "HC0", cadjust = FALSE))
   list(estimates = I(unname(coef(fit))), errors = I(unname(sqrt(diag(covariance)))), deviance = deviance(fit),
-       theta = c(fit$theta, attr(theta, "SE")))
+       theta = c(theta, attr(theta, "SE")))
 })
 """
 

@@ -415,13 +415,6 @@ def _refusal(call: Node, problem: str, remedy: str = "") -> FormulaError:
     return FormulaError(f"{call.text[:200]}: {problem}; {_REMEDIES.get(call.name, remedy)}")
 
 
-def is_plain(variable: Node) -> bool:
-    """Return whether a variable is a column, or a factor of one in any order."""
-    if variable.is_call(*FACTORS):
-        variable = bound(variable)["x"]  # the argument x of factor(x, levels = …)
-    return bool(source_column(variable))
-
-
 def uncoded(variable: Node) -> Node:
     """Return a variable without the functions that only code it: ``arm`` for ``relevel(factor(arm), "b")``."""
     return uncoded(bound(variable)["x"]) if variable.is_call(*WRAPPERS, *FACTORS, "relevel") else variable

@@ -2,9 +2,9 @@
 
 import pytest
 
-from fedjob_client.errors import ClientError, RefusedError
+from fedjob_client.errors import ClientError
 from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import effects, studied, trial
@@ -109,7 +109,7 @@ def test_a_name_hides_no_small_group_from_a_strict_site(use):
     table = trial()
     table.loc[0, "age"] = 99
     settings = {"formula": "pressure ~ arm", "statistics": {}, **use}
-    with pytest.raises(RefusedError, match="could single out"):
+    with pytest.raises(DisclosureError, match="could single out"):
         studied(table, derived={"x": "(age > 97) + (years > 2) + (crp > 3)"}, **settings)
 
 
@@ -118,7 +118,7 @@ def test_a_strict_site_counts_the_gaps_that_na_rm_fills():
     table.loc[:19, "crp"] = None
     assert studied(table, "pressure ~ pmin(crp, years, na.rm = TRUE)", statistics={}).flow.analysed == len(table)
     table.loc[1:19, "crp"] = 2.5
-    with pytest.raises(RefusedError, match="could single out"):
+    with pytest.raises(DisclosureError, match="could single out"):
         studied(table, "pressure ~ pmin(crp, years, na.rm = TRUE)", statistics={})
 
 

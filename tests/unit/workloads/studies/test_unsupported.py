@@ -32,7 +32,7 @@ def test_fit_and_manifests_refuse_alike(settings, refusal, tmp_path):
     (tmp_path / "a.csv").write_text("y,x\n1,2\n")
     with pytest.raises(ValueError, match=refusal):
         StudyParameters.model_validate(settings)
-    with pytest.raises(fedjob.FedJobError, match=refusal):
+    with pytest.raises((fedjob.UsageError, fedjob.ManifestError), match=refusal):
         fedjob.fit(tables=[tmp_path / "a.csv"], **settings)
 
 
