@@ -13,7 +13,6 @@ from fedjob_protocol._federation.requests import MAX_EXCEPTION
 from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import UNSUPPORTED
 from fedjob_protocol._tables.summary import TABLE
 
 _COMMON: Final = ("by", "subset", "model", "positive", "robust", "sites", "privacy", "clients", "dir")
@@ -65,8 +64,6 @@ def _check_names(parameter_names: Iterable[str], common: Sequence[str]) -> None:
 
 
 def _remedy(name: str, known: Iterable[str], common: Sequence[str]) -> str:
-    if name in UNSUPPORTED:
-        return UNSUPPORTED[name]
     if name == "family":  # as in R's glm
         return 'the outcome chooses the model, and model="poisson" sets another'
     if name in FederatedJobSpec.model_fields:
