@@ -42,6 +42,7 @@ from fedjob_protocol._schemas.study_plan import (
     resolved_settings,
 )
 from fedjob_protocol._schemas.study_propensity_rules import check_propensity
+from fedjob_protocol._schemas.study_survival_rules import check_survival
 from fedjob_protocol._schemas.study_validation import Validation
 from fedjob_protocol._schemas.study_validation_rules import check_validated_model, check_validated_times
 from fedjob_protocol._tables.columns import in_order
@@ -171,6 +172,7 @@ class StudyParameters(Message):
         if self.site_estimates and self.by is None:
             raise ValueError("siteEstimates needs by; name the column of the treatment")
         check_propensity(self)
+        check_survival(self, formula, is_fine_gray=self.model == FINE_GRAY)
         check_effect(self)
         self._check_validation(formula)
 

@@ -16,6 +16,7 @@ from pydantic import Field
 
 from fedjob_protocol._schemas.study_effects import Covariance, Spline, TreatmentEffects
 from fedjob_protocol._schemas.study_propensity import Propensity
+from fedjob_protocol._schemas.study_survival import CompetingRisks, PeriodModel, SurvivalSummary
 from fedjob_protocol._schemas.study_terms import Effect as Effect  # noqa: PLC0414 - exported
 from fedjob_protocol._schemas.study_terms import HypothesisTest as HypothesisTest  # noqa: PLC0414 - exported
 from fedjob_protocol._schemas.study_terms import Part as Part  # noqa: PLC0414 - exported
@@ -229,6 +230,9 @@ class StudyResult(Answer):
     regression: Regression | None = None
     baseline: TableOne | None = None
     survival: Survival | None = None
+    survival_summary: SurvivalSummary | None = Field(default=None, exclude_if=is_absent)
+    periods: PeriodModel | None = Field(default=None, exclude_if=is_absent)
+    competing: CompetingRisks | None = Field(default=None, exclude_if=is_absent)
     heterogeneity: tuple[Heterogeneity, ...] = ()
     effects: TreatmentEffects | None = Field(default=None, exclude_if=is_absent)
     splines: tuple[Spline, ...] | None = Field(default=None, exclude_if=is_absent)

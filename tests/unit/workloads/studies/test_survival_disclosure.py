@@ -10,7 +10,7 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.site import table as _study_table
 from fedjob_workloads._studies.survival.disclosure import objections
-from tests.unit.workloads.studies.cohorts import cohort
+from tests.unit.workloads.studies.cohorts import cohort, competing_cohort
 from tests.unit.workloads.studies.trials import studied
 
 WAYS_ON = r"statistics\.allowEventTimes.*timeGrid.*strata\(\.site\)"
@@ -36,6 +36,12 @@ COLUMNS = {"day": DAYS, "died": DAYS % 2, "arm": DAYS // 2 % 2, "age": DAYS * 7 
         ("Surv(day, died) ~ arm", {"time_grid": 17}, {}, None),
         ("Surv(day, died) ~ age + strata(.site)", {"time_grid": 17}, {}, None),
         ("Surv(day, died) ~ age", {"time_grid": 17, "subset": "age < 0"}, {}, None),
+        ("Surv(day, cause) ~ age", {"time_grid": 60, "positive": [1], "competing": [2]}, {}, None),
+        ("Surv(day, cause) ~ age", {"time_grid": 30, "positive": [3, 4, 5, 6]}, {}, None),
+        ("Surv(day, cause) ~ age", {"time_grid": 30, "positive": [3, 4, 5, 6], "competing": [2]}, {}, "would reveal"),
+        ("Surv(day, died) ~ arm + strata(.site)", {"by": "arm", "periods": [60, 70, 500]}, {}, None),
+        ("Surv(day, died) ~ arm + strata(.site)", {"by": "arm", "periods": [60, 62]}, {}, "one of the periods"),
+        ("Surv(day, died) ~ arm", {"by": "arm", "periods": [60, 62]}, {"event_times": True}, None),
     ],
 )
 def test_a_site_objects_before_the_first_round(formula, settings, consent, objection):
@@ -78,3 +84,25 @@ def test_a_small_group_gets_no_curve_of_its_own(withholding):
     result = studied(table, "Surv(left, died) ~ strata(.site)", by="arm", time_grid=200)
     assert [(curve.group, curve.events) for curve in result.survival.curves] == [(None, table.died.sum())]
     assert any("not split by arm" in note for note in result.notes)
+
+
+def test_competing_risks_within_sites_need_no_times_but_their_curves_do(withholding, monkeypatch):
+    formula = "Surv(left, state) ~ arm + strata(.site)"
+    settings = {"model": "finegray", "positive": "relapse", "competing": "death", "times": 200}
+    result = studied(competing_cohort(), formula, **settings)
+    assert all(cause.hazards[0].effect.estimate and not cause.curves for cause in result.competing.causes)
+    assert any("no cumulative incidence" in note and "timeGrid" in note for note in result.notes)
+    update = Census.update
+    monkeypatch.setattr(Census, "update", lambda *given: update(*given) | {"refusals": [0, 0]})
+    with pytest.raises(DisclosureError, match=WAYS_ON):
+        studied(competing_cohort(), formula, **settings)
+
+
+def test_a_stratified_test_and_wide_periods_need_no_times(withholding):
+    formula = "Surv(left, died) ~ arm + strata(.site)"
+    result = studied(cohort(), formula, by="arm", times=200, periods=200)
+    assert result.periods.test
+    assert result.survival_summary.stratified_log_rank
+    assert (result.survival_summary.stated, result.survival_summary.follow_up) == ((), None)
+    with pytest.raises(DisclosureError, match="one of the periods"):
+        studied(cohort(), formula, by="arm", periods=[200, 215])

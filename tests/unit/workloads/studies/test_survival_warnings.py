@@ -78,12 +78,12 @@ def test_the_advice_on_proportional_hazards_gives_the_effect_in_each_period(stat
     followed = draw.uniform(1, 900, len(arm))
     table = {"arm": arm, "time": np.ceil(np.minimum(lived, followed)), "event": (lived < followed) * 1}
 
-    def fitted(outcome, subset=None):
-        study = Study(formula=f"{outcome} ~ arm + strata(.site)", subset=subset)
+    def fitted(**settings):
+        study = Study(formula="Surv(time, event) ~ arm + strata(.site)", **settings)
         return simulate(study, [table], statistics=statistics).results[0]
 
-    (warning,) = fitted("Surv(time, event)").warnings
-    outcome, subset = re.search(r"with (Surv.*), and .* the subset (.*)", warning.replace("T", "50")).groups()
-    for result, true_effect in ((fitted(outcome), 1), (fitted("Surv(time, event)", subset), -1)):
-        assert result.regression.coefficients[0].adjusted.estimate == pytest.approx(true_effect, abs=0.25)
-        assert result.warnings == ()
+    (warning,) = fitted().warnings
+    assert re.search(r"in effect, .* in periods", warning)
+    result = fitted(effect="arm", periods=50)
+    assert [each.effect.estimate for each in result.periods.coefficients] == pytest.approx([1, -1], abs=0.25)
+    assert result.warnings == ()

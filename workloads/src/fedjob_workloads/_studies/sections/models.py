@@ -4,7 +4,8 @@ The sections of a study call `model_of` with the *view*, which has the formula a
 found. They then use any kind through the interface `Model`.
 """
 
-from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL, ORDINAL
+from fedjob_protocol._schemas.study_parameters import COX, FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
+from fedjob_workloads._studies.competing.fine_gray import FineGrayModel
 from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
 from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.glm import GlmModel
@@ -18,6 +19,8 @@ from fedjob_workloads._studies.survival.cox import CoxModel
 
 def model_of(view: View) -> Model:
     """Return the kind of regression for a study's formula and outcome."""
+    if view.parameters.model == FINE_GRAY:
+        return FineGrayModel(view)
     if view.outcome.model == COX:
         return CoxModel(view, weights_of(view))
 

@@ -25,7 +25,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._formula.terms import Term, label
-from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY, ORDINAL
 from fedjob_protocol._schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
@@ -60,7 +60,8 @@ class RegressionSection(Section):
     @property
     def is_robust(self) -> bool:
         """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
-        return self.view.parameters.robust or self.view.formula.cluster is not None or self._is_weighted
+        is_always_robust = self._is_weighted or self.view.parameters.model == FINE_GRAY
+        return is_always_robust or self.view.parameters.robust or self.view.formula.cluster is not None
 
     @property
     def fit(self) -> Estimator:

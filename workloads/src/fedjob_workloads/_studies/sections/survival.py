@@ -19,8 +19,10 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import Levels
+from fedjob_protocol._formula.terms import label
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY
 from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
-from fedjob_protocol._steps.layout import MAX_EXACT
+from fedjob_protocol._schemas.study_survival_rules import varying_term
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
 from fedjob_workloads._studies.propensity.curves import WeightedLifeTable
@@ -37,6 +39,8 @@ from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time
 from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
 from fedjob_workloads._studies.survival.proportionality import Proportionality
+from fedjob_workloads._studies.survival.room import fits_into_upload
+from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 
 LIFE_TABLE: Final = "life-table"
@@ -131,7 +135,9 @@ class SurvivalSection(Section):
         if formula.cluster:
             yield "the curves and the log-rank test ignore the clusters: each row counts as independent"
         if formula.strata and self._log_rank:
-            yield "the curves and the log-rank test are not stratified"
+            has_both = self.view.is_done(STRATIFIED_LOG_RANK)
+            way_on = "the stratified test is given separately" if has_both else "times adds the stratified test"
+            yield f"the curves and their log-rank test are not stratified; {way_on}"
         if len(self._curves) > 1 and not self._log_rank:
             yield "there is no log-rank test: at no event can two groups be compared"
 
@@ -142,6 +148,9 @@ class SurvivalSection(Section):
         names = [name for name, test in term_tests if test and test.p * len(term_tests) < CLEARLY_VIOLATED]
         if not names and global_test and global_test.p < CLEARLY_VIOLATED:
             return ["the terms together"]
+        if self.view.parameters.periods:  # the report shows how that term's effect changes
+            divided = label(varying_term(self.view.parameters, self.view.formula))
+            return [name for name in names if name != divided]
         return names
 
     def _any_site_reports(self, name: str) -> bool:
@@ -182,8 +191,7 @@ class SurvivalSection(Section):
         table = LifeTable(self.view, timeline, self.levels)
         if weights:
             table = WeightedLifeTable(self.view, timeline, self.levels, weights)
-        size = sum(np.prod(total.shape) for total in table.ask(memory={}).values())
-        return table if size <= MAX_EXACT else None
+        return table if fits_into_upload(table) else None
 
     @property
     def _points_by_group(self) -> Any:
@@ -203,15 +211,20 @@ class SurvivalSection(Section):
             curves.append(survival_curve(group, self.life_table.times, counts, most_points))
         return tuple(curves)
 
-    def _most_points(self, groups: int) -> int:
-        """Return the highest limit on the points of each curve with which all results fit into their record."""
+    def room_for_points(self, groups: int) -> int:
+        """Return the points that all curves together may have."""
         # A coefficient takes as many bytes as about five points, and a cell of Table 1 as one.
         coefficients = len(self.view.design)
         if self._model.weights:  # each also has a line of balance
             coefficients += 2 * self._model.weights.coefficient_count
         table_cells = len(self.view.selection.variables) * (groups + 2)
-        room = max(MAX_POINTS - 5 * coefficients - table_cells, 200)
-        room = max(int(self.view.room * room), 2 * groups)
+        stated = groups * len(self.view.parameters.times)
+        room = max(MAX_POINTS - 5 * coefficients - table_cells - stated, 200)
+        return max(int(self.view.room * room), 2 * groups)
+
+    def _most_points(self, groups: int) -> int:
+        """Return the highest limit on the points of each curve with which all results fit into their record."""
+        room = self.room_for_points(groups)
         # With curves of 50 and 400 points and room for 200, the limit is 150: the short curve keeps all its points.
         limits = np.arange(1, room + 1)
         total_by_limit = np.minimum.outer(limits, self._points_by_group).sum(axis=1)
@@ -230,6 +243,8 @@ class SurvivalSection(Section):
         """The task that tests for proportional hazards, once the main fit has converged."""
         view = self.view
         if not has_converged(view.memory(MAIN)) or not view.formula.terms or self._model.weights:
+            return None
+        if view.parameters.model == FINE_GRAY:
             return None
         typical_time = float(view.memory(FOLLOW_UP)["time"]) or 1.0
         likelihood = replace(self._model.likelihood(view.design), typical_time=typical_time)

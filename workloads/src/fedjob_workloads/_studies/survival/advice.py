@@ -6,10 +6,7 @@ module must not import NumPy, since the operator uses it.
 
 from typing import Final
 
-SEPARATE_PERIODS: Final = (
-    "fit two periods as two studies: up to a time T with Surv(pmin(time, T), event & time <= T), "
-    "and after it with the subset time > T"
-)
+SEPARATE_PERIODS: Final = "name the variable in effect, and list the times that divide the follow-up in periods"
 
 
 def competing_events(event: str) -> str:
@@ -17,5 +14,5 @@ def competing_events(event: str) -> str:
     return (
         f"with the event {event}, other outcomes count as censored; if one of them is a competing event, such as "
         "death before relapse, hazard ratios are cause-specific, and a Kaplan-Meier curve overstates the cumulative "
-        "incidence; do not report the curve as a risk, or count both as the event"
+        "incidence; to get that, put the column itself into Surv(), and list its values in positive and competing"
     )

@@ -8,8 +8,10 @@ A site checks `objections` before it takes part. Every task then gets its times 
 The *frame* has the site's analysed rows, and its ``consent`` the permissions of the policy.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
+
+import numpy as np
 
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._numerics.patients import (
@@ -29,6 +31,7 @@ from fedjob_workloads._studies.survival.times import (
     exact_times,
     is_stratified_by_site,
     local_strata,
+    period_of,
 )
 
 
@@ -38,11 +41,24 @@ def objections(frame: Frame) -> list[str]:
     grid = frame.selection.parameters.time_grid
     if formula.time is None:
         return []
+    reasons = list(period_objections(frame, _local_events(frame)))
     # Such a model needs no sums by time. If the site does not consent to them, the study merely has no curves.
     if is_stratified_by_site(formula) and grid is None:
-        return []
+        return reasons
     times = exact_times(frame, _local_events(frame)).rounded(grid)
-    return list(_objections(frame, times))
+    return [*reasons, *_objections(frame, times)]
+
+
+def period_objections(frame: Frame, events: Any) -> Iterator[str]:
+    """Refuse a period with few events, since narrow periods tell event times. A project counts them over all sites."""
+    cuts = frame.selection.parameters.periods
+    if not cuts or frame.consent.event_times or frame.consent.clearance:
+        return
+    times = exact_times(frame, events)
+    _, periods = np.unique(period_of(times.stop[times.has_event], cuts), return_inverse=True)
+    min_cell = max(frame.consent.min_cell, 2)
+    if (patients_by_code(periods, patients_of(frame.patients, times.has_event)) < min_cell).any():
+        yield f"one of the periods has fewer than {min_cell} events, whose times it would tell; widen it, or {ALLOW}"
 
 
 def shared_times(frame: Frame, outcome: Outcome) -> Times:
@@ -65,6 +81,20 @@ def has_small_group(frame: Frame, *columns: Any, rows: Any = slice(None)) -> boo
     chosen = [column[rows] for column in columns]
     cells = combinations(chosen, rows=len(chosen[0]))
     return bool((patients_by_code(cells, patients_of(frame.patients, rows)) < min_cell).any())
+
+
+def curve_groups(frame: Frame, levels: tuple[str, ...]) -> Any:
+    """Return each row's position among the levels of ``by``, or 0 without any; raise `DisclosureError` for few rows."""
+    by = frame.selection.by
+    groups = frame.codes(by, levels) if by and levels else np.zeros(len(frame))
+    if has_small_group(frame, groups):
+        raise DisclosureError(f"a survival curve has fewer than {frame.consent.min_cell} rows; join small groups")
+    return groups
+
+
+def group_flags(frame: Frame, levels: tuple[str, ...]) -> Any:
+    """Flag the rows of each of the `curve_groups`, as ``(groups, rows)``."""
+    return curve_groups(frame, levels) == np.arange(len(levels) or 1)[:, None]
 
 
 def _objections(frame: Frame, times: Times) -> Iterator[str]:
@@ -115,9 +145,18 @@ def _reveals_rows(frame: Frame, times: Times) -> bool:
     has_rare_values = is_rare(*(frame.values[node.key].data for node in inputs))
     if not has_rare_values:
         return False
-    few_leave_together = is_rare(times.stop, times.has_event)
+    few_leave_together = is_rare(times.stop, times.has_event, _has_value(frame, frame.selection.parameters.competing))
     few_enter_together = is_rare(times.start)
     return few_leave_together or few_enter_together
+
+
+def _has_value(frame: Frame, listed: Iterable[bool | float | str]) -> Any:
+    """Flag the rows whose outcome has one of some values."""
+    outcome = frame.selection.formula.outcome
+    keys = [value_key(value) for value in listed]
+    if not keys:
+        return np.zeros(len(frame), dtype=bool)
+    return frame.values[outcome.key].as_category(outcome).positions(outcome, keys) >= 0
 
 
 def _local_events(frame: Frame) -> Any:

@@ -46,7 +46,7 @@ class RowTerms:
         self._predictors = np.clip(predictors, _LOWEST_PREDICTOR, LARGEST_PREDICTOR)
         self._weights = np.ones(len(predictors)) if weights is None else weights
         self._event_weights = self._weights[sets.has_event]
-        self._risks = self._weights * np.exp(self._predictors)
+        self.risks = self._weights * np.exp(self._predictors)
         # An event overflows in either direction, but a censored row only upwards: clipping it below changes no sum.
         sizes = np.where(sets.has_event, np.abs(predictors), predictors)
         self.overflows = bool((sizes[sets.is_compared] > LARGEST_PREDICTOR).any())
@@ -54,8 +54,8 @@ class RowTerms:
     def cell_sums(self) -> Floats:
         """Return ``(1 + p, cells)``: the sums of the risks, and then of their products with each column."""
         columns = (Design((column,)).matrix(self._frame)[:, 0] for column in self._design.columns)
-        risk_sums = self._sets.by_cell(self._risks)
-        column_sums = [self._sets.by_cell(self._risks * x) for x in columns]
+        risk_sums = self._sets.by_cell(self.risks)
+        column_sums = [self._sets.by_cell(self.risks * x) for x in columns]
         return np.stack([risk_sums, *column_sums])
 
     def event_weights(self) -> Floats:
@@ -68,7 +68,7 @@ class RowTerms:
         sets = self._sets
         size = len(self._design)
         cell_weightings = weightings[:, sets.timeline.cells]
-        expected_events = [self._risks * sets.by_row(hazards * weights) for weights in cell_weightings]
+        expected_events = [self.risks * sets.by_row(hazards * weights) for weights in cell_weightings]
         # The score is each column's sum over the observed events, less that over the expected ones.
         residuals = -np.stack(expected_events)
         residuals[:, sets.has_event] += weightings[:, sets.event_slots] * self._event_weights
@@ -85,9 +85,9 @@ class RowTerms:
         sets = self._sets
         # That is (x - mean at risk) at the row's own event, less risk · hazard · (x - mean at risk) in all its cells.
         residuals = self._design.matrix(self._frame)
-        residuals *= (self._weights * sets.has_event - self._risks * sets.by_row(hazards))[:, None]
+        residuals *= (self._weights * sets.has_event - self.risks * sets.by_row(hazards))[:, None]
         for column, means, weighted in zip(residuals.T, centres["means"], centres["weighted-means"], strict=True):
-            column[:] += self._risks * sets.by_row(weighted)
+            column[:] += self.risks * sets.by_row(weighted)
             column[sets.has_event] -= self._event_weights * means[sets.event_slots]
         return residuals
 

@@ -7,10 +7,10 @@ small integers: the stratum, and the bits of the time. If the sketch is too full
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import numpy as np
 from typing_extensions import override
@@ -25,7 +25,7 @@ from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.sketch import LIMB_BITS, listed, sketch, sketch_shape
-from fedjob_workloads._studies.survival.times import is_stratified_by_site, tolerance_at
+from fedjob_workloads._studies.survival.times import Times, is_stratified_by_site, tolerance_at
 
 EVENT_TIMES: Final = "event-times"
 CAPACITIES: Final = (1_000, 20_000, 100_000, 100_000)
@@ -39,19 +39,22 @@ class EventTimes(Task):
     """The task that finds the timeline. Under masks, its sums do not tell at which site an event was."""
 
     view: View
+    name: ClassVar[str] = EVENT_TIMES
+    max_strata: ClassVar[int] = 1 << LIMB_BITS
+    about: ClassVar[str] = "the number of events at each time, in each stratum"
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
         return {
-            "events": Sum(self._shape(memory), about="the number of events at each time, in each stratum"),
+            "events": Sum(self._shape(memory), about=self.about),
             "scale": Sum(2, about="the number of different times, and their sum"),
         }
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         times = shared_times(frame, self.view.outcome)
-        stops = times.stop[times.has_event]
-        local = timeline_of(self.strata(frame)[times.has_event], stops, events=np.ones(len(stops)), tolerance=0.0)
+        strata, stops = self._entries(frame, times)
+        local = timeline_of(strata, stops, events=np.ones(len(stops)), tolerance=0.0)
         keys = np.column_stack([local.strata, _as_limbs(local.times)])
         cells, _ = self._shape(memory)
         table = sketch(keys, local.events, cells, salt=_attempt(memory))
@@ -75,7 +78,7 @@ class EventTimes(Task):
     @cached_property
     def timeline(self) -> Timeline | None:
         """The result, once the task is done; ``None`` if the times are too many."""
-        memory = self.view.memory(EVENT_TIMES)
+        memory = self.view.memory(self.name)
         if "times" not in memory:
             return None
         if not len(memory["times"]):
@@ -89,9 +92,16 @@ class EventTimes(Task):
         timeline = self.timeline
         outcome = self.view.outcome
         assert timeline is not None
-        timeline_bytes = [np.asarray(part).tobytes() for part in timeline]  # arrays cannot be hashed
-        cache_key = (EVENT_TIMES, outcome, *self._levels.values(), *timeline_bytes)
+        cache_key = (EVENT_TIMES, outcome, *self.cache_key(timeline))
         return frame.once(cache_key, lambda: RiskSets(timeline, self.strata(frame), shared_times(frame, outcome)))
+
+    def cache_key(self, timeline: Timeline) -> tuple[Hashable, ...]:
+        """Return the strata and a timeline in a form that can be hashed, which arrays cannot."""
+        return (*self._levels.values(), *(np.asarray(part).tobytes() for part in timeline))
+
+    def _entries(self, frame: Frame, times: Times) -> tuple[Any, Floats]:
+        """Return the stratum and the time of each row that is counted."""
+        return self.strata(frame)[times.has_event], times.stop[times.has_event]
 
     def _shape(self, memory: Memory) -> tuple[int, int]:
         capacity = min(CAPACITIES[_attempt(memory)], self.view.rows)
@@ -103,8 +113,8 @@ class EventTimes(Task):
         formula = self.view.formula
         # With strata(.site), only the curves need the times, and they have no strata.
         levels = {} if is_stratified_by_site(formula) else {node: self.view.levels(node) for node in formula.strata}
-        if math.prod(map(len, levels.values())) > 1 << LIMB_BITS:
-            raise FormulaError(f"the strata have more than {1 << LIMB_BITS} combinations of levels; use fewer")
+        if math.prod(map(len, levels.values())) > self.max_strata:
+            raise FormulaError(f"the strata have more than {self.max_strata} combinations of levels; use fewer")
         return levels
 
     def strata(self, frame: Frame) -> Any:

@@ -87,19 +87,29 @@ def log_rank(name: str, events: Floats, at_risk: Floats) -> HypothesisTest | Non
     If the groups do not differ, each expects its share of a time's events. The test weighs the excess of the observed
     over the expected events by its hypergeometric covariance.
     """
+    return excess_test(name, *log_rank_sums(events, at_risk), events.sum())
+
+
+def log_rank_sums(events: Floats, at_risk: Floats) -> tuple[Floats, Floats]:
+    """Return each group's excess of events, and their covariance. Both add up over strata."""
     all_events = events.sum(axis=0)
     all_at_risk = at_risk.sum(axis=0)
     shares = at_risk / np.maximum(all_at_risk, 1)
     time_weights = all_events * (all_at_risk - all_events) / np.maximum(all_at_risk - 1, 1)
     weighted_shares = shares * time_weights
     covariance = np.diag(weighted_shares.sum(axis=1)) - weighted_shares @ shares.T
+    expected = shares @ all_events
+    return events.sum(axis=1) - expected, covariance
+
+
+def excess_test(name: str, excess: Floats, covariance: Floats, size: float) -> HypothesisTest | None:
+    """Test the groups' excesses. The ``size`` of the counts tells a variance from a rounding error."""
     # The excesses add up to 0, so at least one axis has no variance.
     variances, axes = np.linalg.eigh(covariance)
-    is_informative = variances > 1e-12 * all_events.sum()
+    is_informative = variances > 1e-12 * size
     if not is_informative.any():
         return None
-    expected = shares @ all_events
-    excess = (events.sum(axis=1) - expected) @ axes[:, is_informative]
+    excess = excess @ axes[:, is_informative]
     statistic = float((excess**2 / variances[is_informative]).sum())
     return chi_squared_test(name, "LogRank", statistic, degrees=len(excess))
 

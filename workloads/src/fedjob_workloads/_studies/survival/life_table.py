@@ -19,11 +19,11 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.survival.disclosure import has_small_group, shared_times
+from fedjob_workloads._studies.survival.disclosure import curve_groups, shared_times
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 from fedjob_workloads._studies.survival.times import Times, exact_times
 
@@ -83,11 +83,7 @@ class LifeTable(Task):
 
     def groups(self, frame: Frame) -> Any:
         """Return the position of each row's group, or raise `DisclosureError`."""
-        by = self.view.selection.by
-        groups = frame.codes(by, self.levels) if by and self.levels else np.zeros(len(frame))
-        if has_small_group(frame, groups):
-            raise DisclosureError(f"a survival curve has fewer than {frame.consent.min_cell} rows; join small groups")
-        return groups
+        return curve_groups(frame, self.levels)
 
     def _counts(self, times: Times) -> dict[str, Any]:
         starts = np.sort(times.start)

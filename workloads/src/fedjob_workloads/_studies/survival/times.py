@@ -5,7 +5,7 @@ ends are rounded up to multiples of the *grid*, so that no sum tells an exact ti
 (10, 45] becomes (30, 60], and (35, 45] becomes empty. All arrays have the shape ``(rows,)``.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -17,6 +17,8 @@ from fedjob_workloads._studies.design.model_frame import Frame
 
 NEARLY_TIED: Final = 2.0**-26
 """The relative distance up to which two times are tied, as in R's ``aeqSurv``."""
+_ROUNDING: Final = 1e-12
+"""The relative error of a computed time, such as 3 * 0.1 on a grid."""
 
 
 class Times(NamedTuple):
@@ -54,6 +56,11 @@ def exact_times(frame: Frame, events: Any) -> Times:
 def tolerance_at(mean_time: float) -> float:
     """Return the distance up to which two times are tied, given the mean of the distinct times."""
     return NEARLY_TIED * max(mean_time, 1.0)
+
+
+def period_of(times: Floats, cuts: Sequence[float]) -> Any:
+    """Return each time's period, from 0. As in R's ``survSplit``, a time at a cut belongs to the earlier one."""
+    return np.searchsorted(np.multiply(cuts, 1 + _ROUNDING), times)
 
 
 def is_stratified_by_site(formula: Formula) -> bool:

@@ -19,6 +19,7 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS, competing_events
+from fedjob_workloads._studies.survival.causes import competing_outcome
 
 _CENSORING: Final = re.compile(
     r"0|no|none|ltfu|unknown|no[\W_]event|event[\W_]free"
@@ -33,9 +34,19 @@ def survival_warnings(view: View) -> Iterator[str]:
     formula = view.formula
     if formula.time is None:
         return
-    if _may_compete(_censored_levels(view)) or _selects_one_cause(formula.outcome, formula.time):
+    if view.parameters.competing:
+        yield from _further_causes(view)
+    elif _may_compete(_censored_levels(view)) or _selects_one_cause(formula.outcome, formula.time):
         yield competing_events(formula.outcome.text)
     yield from _outcome_among_terms(formula, formula.time)
+
+
+def _further_causes(view: View) -> Iterator[str]:
+    competing = competing_outcome(view).events
+    censored = [level for level in _censored_levels(view) if level not in competing]
+    if _may_compete(censored):
+        problem = f"{view.formula.outcome.text} counts as censored with the values {shortened(censored, 6)}"
+        yield f"{problem}; if one of them also rules out the event, add it to competing"
 
 
 def _censored_levels(view: View) -> list[str]:
