@@ -43,6 +43,8 @@ class TableOneSection(Section):
 
     @override
     def tasks(self) -> Mapping[str, Task]:
+        if not self._moments.variables:  # a further model of a plan, whose outcome has no events
+            return {}
         tasks: dict[str, Task] = {MOMENTS: self._moments}
         if self.view.is_done(MOMENTS) and self._distributions:
             tasks[QUARTILES] = Quartiles(self._distributions)
@@ -181,11 +183,13 @@ class TableOneSection(Section):
     @cached_property
     def _tables(self) -> dict[Samples, Floats]:
         """For each variable a row per group: the counts of its levels, or count, sum and squared deviations."""
+        if not self._moments.variables:
+            return {}
         return dict(zip(self._moments.variables, self._moments.tables(self.view.memory(MOMENTS)), strict=True))
 
     @cached_property
     def _measured(self) -> list[Samples]:
-        flags = self.view.memory(MOMENTS)["is_measured"]
+        flags = self.view.memory(MOMENTS).get("is_measured", ())
         return [samples for samples, flag in zip(self._moments.variables, flags, strict=True) if flag]
 
     @cached_property
