@@ -38,7 +38,6 @@ from fedjob_protocol._schemas.study_plan import (
     OF_WHOLE_PLAN,
     PlanEntry,
     as_in_manifest,
-    refuse_unsupported,
     resolved_settings,
 )
 from fedjob_protocol._schemas.study_propensity_rules import check_propensity
@@ -274,7 +273,6 @@ class FurtherModel(StudyParameters):
 def _own_settings(entry: PlanEntry, derived: Derived) -> dict[str, Any]:
     """Return the settings that a further model states, with its formula and subset parsed."""
     settings = entry.settings
-    refuse_unsupported(settings)
     if refusal := refusal_of_settings(settings):
         raise ValueError(refusal)
     known = [name for name in map(to_camel, StudyParameters.model_fields) if name not in OF_WHOLE_PLAN]

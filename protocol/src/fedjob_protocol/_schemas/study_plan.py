@@ -28,24 +28,6 @@ _OF_OUTCOME: Final = frozenset({"model", "positive", "competing", "times", "peri
 _DETAILS: Final = {"propensity": "estimand", "effect": "periods", "by": "siteEstimates"}
 """For a setting: the one that has no meaning without it."""
 _LISTS: Final = frozenset({"positive", "describe", "competing", "times", "periods", "without"})
-_IMPUTATION: Final = (
-    "multiple imputation is not supported; add a model without the incomplete columns, and compare them"
-)
-_MATCHING: Final = 'matching is not supported, since it pairs single patients; use propensity with the estimand "ATT"'
-_RANDOM_EFFECTS: Final = "random effects of patients are not supported; add cluster(id) to the formula"
-UNSUPPORTED: Final = {
-    **dict.fromkeys(("imputation", "imputations", "impute", "mice"), _IMPUTATION),
-    **dict.fromkeys(("matching", "match", "caliper"), _MATCHING),
-    "random": _RANDOM_EFFECTS,
-}
-"""The answers to settings that other software has."""
-
-
-def refuse_unsupported(names: Collection[str]) -> None:
-    """Raise `ValueError` if one of some settings asks for a method that studies lack."""
-    for name in names:
-        if name in UNSUPPORTED:
-            raise ValueError(UNSUPPORTED[name])
 
 
 class PlanEntry(Message):

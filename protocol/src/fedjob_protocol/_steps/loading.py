@@ -141,7 +141,8 @@ def _create_built_in(name: str, given: Mapping[str, Any]) -> Strategy | Algorith
         parameters = STRATEGIES[name].model_validate(given)
     except ValidationError as error:
         raise _refusal(name, field_errors(error)) from None
-    strategy: Strategy | Algorithm = kind(**dict(parameters))
+    stated = {field: getattr(parameters, field) for field in parameters.model_fields_set}  # without cached properties
+    strategy: Strategy | Algorithm = kind(**stated)
     return strategy
 
 
