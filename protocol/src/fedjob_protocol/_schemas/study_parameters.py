@@ -349,6 +349,11 @@ class Selection:
         return tuple(node for node in self.variables if node.kind == "Call" and node.key not in modelled)
 
     @property
+    def has_site_term(self) -> bool:
+        """True if ``.site`` has coefficients in the formula, or in the treatment's model."""
+        return any(formula.has_site_term for formula in (self.formula, self.treatment_model) if formula)
+
+    @property
     def has_coded_outcome(self) -> bool:
         """True if the parameters make a category of the outcome, even if it has numbers."""
         return bool(self.parameters.positive) or self.parameters.model == ORDINAL

@@ -126,7 +126,7 @@ class Census:
     @property
     def _presence_slots(self) -> int:
         """One counter for all sites of a project, or one for each if the study estimates effects of single sites."""
-        names_sites = self.selection.formula.has_site_term or self.selection.parameters.site_estimates
+        names_sites = self.selection.has_site_term or self.selection.parameters.site_estimates
         return MAX_SITES if names_sites else 1
 
     def contribute(self, frame: Frame) -> dict[str, Any]:

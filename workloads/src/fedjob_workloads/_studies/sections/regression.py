@@ -209,7 +209,7 @@ class RegressionSection(Section):
     @property
     def _site_may_confound(self) -> bool:
         formula = self.view.formula
-        if formula.adjusts_for_site or formula.has_site_term:
+        if formula.adjusts_for_site or self.view.selection.has_site_term:
             return False
         return bool(formula.terms) and self.view.site_count > 1 and self._has_intercept_or_baseline
 
