@@ -87,7 +87,11 @@ def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dic
     """Return the parameters of the tables, and those of the study."""
     _refuse_fields(parameters, "tables")
     check_methods(parameters.get("formula"), parameters)
-    data = _table_parameters(as_in_manifest(parameters))
+    try:
+        in_full = as_in_manifest(parameters)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    data = _table_parameters(in_full)
     of_study = {*field_names(StudyParameters)} - {"positive"}  # tables have a parameter of that name too
     study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
     return data, study

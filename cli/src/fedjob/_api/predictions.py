@@ -13,8 +13,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from fedjob._api.records import Records
 from fedjob._errors import UsageError
 from fedjob._local.locations import Location, location
+from fedjob_protocol._storage.prediction_table import PredictedColumns
 
 
 @contextmanager
@@ -58,6 +60,16 @@ def _plain(value: Any) -> Any:
         if hasattr(value, method):
             return getattr(value, method)()
     raise TypeError(f"it has a {type(value).__name__}")
+
+
+def input_index(inputs: Any) -> Any:
+    """Return the index of a pandas DataFrame, and ``None`` for other inputs."""
+    return getattr(inputs, "index", None) if hasattr(inputs, "columns") else None
+
+
+def column_records(predicted: PredictedColumns, inputs: Any) -> Records[dict[str, Any]]:
+    """Return a record for each row that a report's model has predicted."""
+    return Records(predicted.records(), details=predicted._asdict(), notes=predicted.notes, index=input_index(inputs))
 
 
 def prediction_rows(reply: Mapping[str, Any], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:

@@ -6,6 +6,7 @@ It only rearranges a finished document, whose small counts are already hidden. A
 import json
 import os
 from collections.abc import Iterator, Sequence
+from numbers import Real
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +15,11 @@ from typing_extensions import override
 
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import bullets, framed
+from fedjob._api.predictions import column_records, input_file
 from fedjob._api.records import Records
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.locations import location, written
+from fedjob._results.inputs import Inputs
 from fedjob_operator._report import document
 from fedjob_operator._report.figures import figures
 from fedjob_operator._report.plain_text import as_plain_text
@@ -166,6 +169,25 @@ class Report:
     @override
     def __dir__(self) -> list[str]:
         return [*super().__dir__(), *workload_attributes()]
+
+    def predict(self, rows: Any, *, time: float | None = None) -> Records[dict[str, Any]]:
+        """With a formula: return a record for each new row, with its `prediction` and its `linear_predictor`.
+
+        A row with a missing value or an unknown level has `None` for both, and a `reason`.
+
+        Args:
+            rows: A file, a data frame of pandas or Polars, or a list of mappings, with the columns of the terms.
+            time: For a Cox model: that one of the study's `times` at which to predict the risk. Default: each of them.
+        """
+        from fedjob._results.report_prediction import report_predictions  # noqa: PLC0415 - slow to import
+
+        if isinstance(time, bool) or not isinstance(time, Real | None):
+            raise UsageError(f"time is {time!r}; give one number, or omit it for all of the study's times")
+        with input_file(rows, by_name=True) as file:
+            inputs = Inputs(inputs=file, images=(), image_size=None, is_inverted=False, samples=0)
+            return column_records(
+                report_predictions(self._content, inputs, None if time is None else float(time)), rows
+            )
 
     def to_dict(self) -> dict[str, Any]:
         """Return the whole report as a dictionary, as `fedjob report -o json` does."""

@@ -16,7 +16,7 @@ from typing_extensions import override
 from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, plan_of
 from fedjob._api.display import running_cell
 from fedjob._api.model import Model
-from fedjob._api.predictions import input_file, prediction_rows
+from fedjob._api.predictions import column_records, input_file, input_index, prediction_rows
 from fedjob._api.records import Records, round_row
 from fedjob._api.report import Report
 from fedjob._api.run_view import run_view
@@ -40,10 +40,12 @@ from fedjob._results.description import Description, describe_source, read_timel
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
 from fedjob._results.report import read_report
+from fedjob._results.report_prediction import job_predictions
 from fedjob._results.source import Source, passive, source_of
 from fedjob._results.tracking import trackers_of
 from fedjob._results.verification import Verification, verification
 from fedjob._results.weights import counts_examples
+from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import rounds_text
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
@@ -225,9 +227,11 @@ class Run:
                 texts=all_texts,
             )
             which = None if checkpoint is None else str(checkpoint)
+            if export_of(self._source.load()).predicts_from_report:
+                chooses_model = which not in (None, "final") or model is not None or trainer_path is not None
+                return column_records(job_predictions(self._source, wanted, chooses_model=chooses_model), inputs)
             result, names = prediction(self._source, wanted, which=which, code=code, model=_model_input(model))
-        is_data_frame = hasattr(inputs, "columns")
-        index = getattr(inputs, "index", None) if is_data_frame else None
+        index = input_index(inputs)
         return Records(prediction_rows(result, names), details=result, notes=result.get("notes") or (), index=index)
 
     def verify(self) -> Verification:

@@ -19,9 +19,10 @@ from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import LOG_HAZARD_RATIO, prediction
+from fedjob._results.report_prediction import job_predictions
 from fedjob._results.source import Source, results_of
 from fedjob._results.workload import export_of
-from fedjob_protocol._storage.prediction_table import prediction_table, write_csv
+from fedjob_protocol._storage.prediction_table import PredictedColumns, prediction_table, write_csv
 from fedjob_protocol.wire import printable
 
 TITLE_LENGTH: Final = 80
@@ -61,6 +62,10 @@ def predict_on_cluster(
 def _predict(
     source: Source, inputs: Inputs, which: str | None, trainer_path: Path | None, model: Path | None, *, as_csv: bool
 ) -> None:
+    if export_of(source.load()).predicts_from_report:
+        chooses_model = which not in (None, "final") or bool(model or trainer_path)
+        _show_columns(job_predictions(source, inputs, chooses_model=chooses_model), as_csv=as_csv)
+        return
     code = Code(trainer_path.resolve()) if trainer_path else None
     if which == "final":
         # For most jobs this gives None, the default model, so that their model servers can still answer.
@@ -78,6 +83,17 @@ def _predict(
     if reply.get("inputs"):
         first_columns = {"row": range(1, len(reply["outputs"]) + 1), "input": reply["inputs"]}
     write_csv(prediction_table(reply, names, first_columns), sys.stdout)
+
+
+def _show_columns(predicted: PredictedColumns, *, as_csv: bool) -> None:
+    for note in predicted.notes:
+        say(f"note: {printable(note)}", stream=sys.stderr)
+    if as_csv:
+        write_csv(predicted.lines(), sys.stdout)
+        return
+    rows = [[f"{cell:.6g}" if isinstance(cell, float) else str(cell) for cell in line] for line in predicted.lines()]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    answer(predicted._asdict(), *(printable("  ".join(map(str.ljust, row, widths))).rstrip() for row in rows))
 
 
 def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:

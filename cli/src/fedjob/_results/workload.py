@@ -9,12 +9,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias
 
+from fedjob._results.inputs import Inputs
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._report.document import Report
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
+from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_protocol.aggregator_api import RoundRecord
 
 
@@ -84,6 +86,8 @@ class WorkloadExport:
     provide. A workload whose default is not the last round sets ``"final"``."""
     results_name: ClassVar[str] = "the results"
     """The name for what `result_lines` prints."""
+    predicts_from_report: ClassVar[bool] = False
+    """True if `fedjob predict` asks `report_predictions`, and loads no checkpoint."""
 
     def model_summary(self, checkpoint: bytes) -> tuple[dict[str, Any], list[str]]:  # noqa: ARG002
         """Describe a model for `fedjob model show`, as fields of its JSON and as lines.
@@ -99,6 +103,13 @@ class WorkloadExport:
     def no_model_message(self, job: FederatedJob, target: str) -> str:
         """Refuse to save or apply a model, for a workload whose rules yield none. ``target`` is the job as typed."""
         return f"job {job.metadata.name} has no model to save or apply; see `fedjob report {target}`"
+
+    def report_predictions(self, report: Report, inputs: Inputs, time: float | None) -> PredictedColumns | None:  # noqa: ARG002
+        """Predict with a model that is in a report; return ``None`` for a report of another workload.
+
+        Every workload is asked, since a project's researcher has the report without its job.
+        """
+        return None
 
     def result_lines(self, report: Report) -> list[str]:  # noqa: ARG002
         """Return what `fedjob run` and `watch` print at the end, for a workload whose rules yield no model."""

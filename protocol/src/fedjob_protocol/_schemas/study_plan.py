@@ -92,7 +92,8 @@ def resolved_settings(main: Mapping[str, Any], own: Mapping[str, Any], without: 
     outcome = own.get("formula", main["formula"]).arguments[0]
     if outcome.key != main_outcome.key:
         dropped |= _OF_OUTCOME
-    if "formula" in own:
+    has_given_coefficients = "validation" in main and main["validation"].coefficients
+    if "formula" in own and has_given_coefficients:
         dropped.add("validation")
     if not outcome.is_call("Surv"):  # another time keeps the grid, on which the sites' consent may depend
         dropped.add("timeGrid")

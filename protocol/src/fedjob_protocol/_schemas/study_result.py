@@ -15,11 +15,13 @@ from typing import Final, Literal
 from pydantic import Field
 
 from fedjob_protocol._schemas.study_effects import Covariance, Spline, TreatmentEffects
+from fedjob_protocol._schemas.study_equation import Equation
 from fedjob_protocol._schemas.study_propensity import Propensity
 from fedjob_protocol._schemas.study_survival import CompetingRisks, PeriodModel, SurvivalSummary
 from fedjob_protocol._schemas.study_terms import Effect as Effect  # noqa: PLC0414 - exported
 from fedjob_protocol._schemas.study_terms import HypothesisTest as HypothesisTest  # noqa: PLC0414 - exported
 from fedjob_protocol._schemas.study_terms import Part as Part  # noqa: PLC0414 - exported
+from fedjob_protocol._schemas.study_validation import Performance
 from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol.wire import Answer, Line, is_absent
 
@@ -234,6 +236,8 @@ class StudyResult(Answer):
     periods: PeriodModel | None = Field(default=None, exclude_if=is_absent)
     competing: CompetingRisks | None = Field(default=None, exclude_if=is_absent)
     heterogeneity: tuple[Heterogeneity, ...] = ()
+    equation: Equation | None = Field(default=None, exclude_if=is_absent)
+    validation: tuple[Performance, ...] | None = Field(default=None, exclude_if=is_absent)
     effects: TreatmentEffects | None = Field(default=None, exclude_if=is_absent)
     splines: tuple[Spline, ...] | None = Field(default=None, exclude_if=is_absent)
     covariance: Covariance | None = Field(default=None, exclude_if=is_absent)

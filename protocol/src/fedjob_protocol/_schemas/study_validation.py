@@ -4,10 +4,12 @@
 risks are right. Counts are true here, and the report hides small ones.
 """
 
-from typing import Annotated, Final, Literal, Self, TypeAlias
+from collections.abc import Sequence
+from typing import Annotated, Any, Final, Literal, Self, TypeAlias, cast
 
 from pydantic import Field, model_validator
 
+from fedjob_protocol._schemas.study_earlier_model import as_published
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol.wire import Answer, Line, Message, Number
 
@@ -18,7 +20,25 @@ MIN_MASKED_SITES: Final = 4
 """The fewest sites that can be left out in turn under secure aggregation, so that each fit still has three."""
 
 _Coefficient: TypeAlias = Annotated[Number, Field(ge=-1e15, le=1e15)]
+_Texts: TypeAlias = Annotated[tuple[Line, ...], Field(max_length=1000)]
 _Survival: TypeAlias = Annotated[Number, Field(gt=0, lt=1)]
+
+
+class EarlierModel(Message):
+    """The definitions of an earlier report's model, which the study that validates it has to share."""
+
+    model: Line
+    """The kind of regression."""
+    outcome: Line
+    """The column or expression that it predicts."""
+    events: _Texts = ()
+    """The values of the outcome that count as the event."""
+    variables: _Texts = ()
+    """The expressions in its terms."""
+    offsets: _Texts = ()
+    """The expressions in its offsets."""
+    times: Annotated[tuple[Number, ...], Field(max_length=20)] = ()
+    """The times of `survival`."""
 
 
 class Validation(Message):
@@ -30,6 +50,13 @@ class Validation(Message):
     """The coefficients of the formula's terms in a published or earlier model, by names such as `stage=II`."""
     survival: Annotated[tuple[_Survival, ...], Field(max_length=20)] = ()
     """For such a Cox model: the survival at each of `times` of a patient whose linear predictor is 0."""
+    source: EarlierModel | None = None
+    """Written by `fedjob.fit` if the coefficients come from a report."""
+
+    def survival_by_time(self, times: Sequence[float]) -> dict[float, float]:
+        """Return the given baseline survival at each of a study's ``times``."""
+        given = dict(zip(self.source.times if self.source else times, self.survival, strict=True))
+        return {time: given[time] for time in times}
 
     @model_validator(mode="before")
     @classmethod
@@ -40,13 +67,22 @@ class Validation(Message):
     def _consistent(self) -> Self:
         if self.method == EXTERNAL and not self.coefficients:
             raise ValueError(f"give the coefficients of a model, or the method {APPARENT} or {LEAVE_SITE_OUT}")
-        if self.method != EXTERNAL and (self.coefficients or self.survival):
+        if self.method != EXTERNAL and (self.coefficients or self.survival or self.source):
             raise ValueError(f"the method {self.method} fits its own model; remove it, or coefficients and survival")
         return self
 
 
 def spelt_out(value: object) -> object:
-    """Return the short forms of ``validation`` as a manifest has them: a method's name, and a single survival."""
+    """Return ``validation`` as a manifest has it, given a method's name, a report, its JSON, or a single survival.
+
+    Raises:
+        ValueError: If the model of a report cannot be validated.
+    """
+    if hasattr(value, "to_dict"):
+        value = value.to_dict()
+    is_report = isinstance(value, dict) and "digest" in value
+    if is_report:
+        return as_published(cast("dict[str, Any]", value))
     if isinstance(value, str):
         methods = {method.lower(): method for method in (APPARENT, EXTERNAL, LEAVE_SITE_OUT)}
         letters = "".join(filter(str.isalpha, value.lower()))

@@ -1,10 +1,13 @@
 """Refuse the settings of a study with which its ``validation`` would be wrong, before the job starts."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
+from fedjob_protocol._formula.derived import spelled_out
+from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.terms import Formula
-from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, Validation
+from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, EarlierModel, Validation
 
 
 def check_validated_model(validation: Validation, formula: Formula, model: str | None, others: Sequence[str]) -> None:
@@ -24,6 +27,8 @@ def check_validated_model(validation: Validation, formula: Formula, model: str |
         raise ValueError("a model with .site cannot predict at another site; remove .site, or validation")
     if validation.survival and formula.time is None:
         raise ValueError("validation.survival needs Surv(time, event) before the ~; remove it")
+    if validation.source:
+        _check_definitions(validation.source, formula)
 
 
 def check_validated_times(validation: Validation, times: Sequence[float], grid: float | None) -> None:
@@ -34,9 +39,28 @@ def check_validated_times(validation: Validation, times: Sequence[float], grid: 
         raise ValueError(f"validation needs times that are multiples of timeGrid {grid:g}; change one of them")
     if validation.method != EXTERNAL:
         return
-    if len(validation.survival) != len(times):
-        counts = f"it has {len(validation.survival)} for {len(times)}"
+    known = validation.source.times if validation.source else times
+    if lacking := [time for time in times if time not in known]:
+        raise ValueError(f"the model to validate has no risk at {lacking[0]:g}; give both studies the same times")
+    if len(validation.survival) != len(known):
+        counts = f"it has {len(validation.survival)} for {len(known)}"
         raise ValueError(f"validation.survival needs the baseline survival at each of times, but {counts}; correct it")
-    by_time = [survival for _, survival in sorted(zip(times, validation.survival, strict=True))]
+    by_time = [survival for _, survival in sorted(validation.survival_by_time(times).items())]
     if by_time != sorted(by_time, reverse=True):
         raise ValueError("validation.survival rises with time; give survivals, not risks, in the order of times")
+
+
+def _check_definitions(source: EarlierModel, formula: Formula) -> None:
+    """Refuse the differences that the names of coefficients do not show: offsets, and derived columns."""
+    remedy = "use its formula and its derived columns"
+    if _keys(formula.offsets) != _keys(map(parse, source.offsets)):
+        raise FormulaError(f"the model to validate has other offsets ({', '.join(source.offsets) or 'none'}); {remedy}")
+    earlier = _keys(map(parse, source.variables))
+    for variable in (variable for term in formula.terms for variable in term):
+        definition = spelled_out(variable).text
+        if parse(definition).key not in earlier:
+            raise FormulaError(f"the model to validate has no {definition}; {remedy}")
+
+
+def _keys(nodes: Iterable[Node]) -> set[str]:
+    return {parse(spelled_out(node).text).key for node in nodes}

@@ -2,10 +2,28 @@
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import IO, Any
+from typing import IO, Any, NamedTuple
 
 from fedjob_protocol._storage.csv_output import write_rows
 from fedjob_protocol.wire import printable
+
+
+class PredictedColumns(NamedTuple):
+    """The predictions of a model that is in a report, with ``None`` where a row has none."""
+
+    columns: Mapping[str, Sequence[Any]]
+    notes: list[str]
+
+    def records(self) -> Iterator[dict[str, Any]]:
+        """Yield the cells of each row by name."""
+        for cells in zip(*self.columns.values(), strict=True):
+            yield dict(zip(self.columns, cells, strict=True))
+
+    def lines(self) -> Iterator[list[Any]]:
+        """Yield a header, and a line for each row with its number from 1."""
+        yield ["row", *self.columns]
+        for number, record in enumerate(self.records(), 1):
+            yield [number, *("" if cell is None else cell for cell in record.values())]
 
 
 def prediction_table(

@@ -204,7 +204,7 @@ def predict_command(
     """Predict with a model of a run or job. If the job has model servers, they compute the predictions.
 
     For two classes, P(CLASS) is the probability of the second class, the event. A Cox model predicts a log hazard
-    ratio, not a risk.
+    ratio; with a formula, also the risk at each of the study's times.
     """
     from fedjob._cli.predict import predict, predict_on_cluster
     from fedjob._results.inputs import Inputs

@@ -86,6 +86,13 @@ def received_by_site(folder: AgentFolder, job: str) -> Received:
 
 def received_by_agent(folder: AgentFolder, job: str) -> Received:
     """Return the job of a federation with a name, or with an id that begins so; raise `SettingsError`."""
+    received = ended_job(folder, job)
+    predict_of(received.config).check_has_model(report=received.model_file.with_name(JobFile.REPORT.value))
+    return received
+
+
+def ended_job(folder: AgentFolder, job: str) -> Received:
+    """Do the same for any job with results, also one whose model is in its report."""
     store = JobStore(folder)
     record = store.find(job)
     run, analysis_digest = _latest_run(store, record)
@@ -94,7 +101,6 @@ def received_by_agent(folder: AgentFolder, job: str) -> Received:
     if analysis is None or folder.site not in analysis.sites or not file.is_file():
         remedy = f"give the id of a job for which `{folder.command('jobs')}` lists results"
         raise SettingsError(f"this site has no model of job {record.notice.name}; {remedy}")
-    predict_of(analysis.config).check_has_model(report=file.with_name(JobFile.REPORT.value))
     if run == record.run:
         state = folder.state_dir / state_name(analysis.config)
     else:

@@ -17,7 +17,7 @@ from fedjob_client._tables.prediction import predict_rows, read_rows
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
-from fedjob_protocol._storage.prediction_table import prediction_table
+from fedjob_protocol._storage.prediction_table import PredictedColumns, prediction_table
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig
 
@@ -40,6 +40,15 @@ class ReceivedModel:
 class WorkloadPredict:
     """A workload's way to apply its models at a site. These defaults apply a model of tables."""
 
+    predicts_from_report: ClassVar[bool] = False
+    """True if the model is in a job's report, so that `report_predictions` applies it in place of `predictions`."""
+
+    def report_predictions(
+        self, report: Mapping[str, Any], files: Mapping[str, bytes], parameters: Mapping[str, Any], site: str
+    ) -> PredictedColumns:
+        """Predict from a report's JSON for a file, read with the policy's data ``parameters``; raise `ClientError`."""
+        raise NotImplementedError
+
     def check_has_model(self, report: Path) -> None:
         """Raise `SettingsError` if the workload's jobs give no model, but only the ``report``."""
 
@@ -53,10 +62,7 @@ class WorkloadPredict:
 
     def predictions(self, model: ReceivedModel, path: Path, parameters: Mapping[str, Any]) -> Predictions:
         """Predict for new inputs, read with the data ``parameters`` of the site's policy; raise `ClientError`."""
-        try:
-            content = path.read_bytes()
-        except OSError as error:
-            raise DataError(f"{path} cannot be read: {error.strerror}") from None
+        content = file_content(path)
         loaded = load_job(model.serving, Settings())
         trainer = loaded.table
         if trainer is None or loaded.model is None or loaded.model.preparation is None:
@@ -66,6 +72,14 @@ class WorkloadPredict:
         rows = read_rows(None, {path.name: content}, parameters, preparation)
         answer = predict_rows(trainer, loaded.model.params, rows)
         return prediction_table(answer, model.class_names), answer.get("notes", [])
+
+
+def file_content(path: Path) -> bytes:
+    """Read a file for a prediction; raise `DataError`."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise DataError(f"{path} cannot be read: {error.strerror}") from None
 
 
 class ModelWriter(Protocol):

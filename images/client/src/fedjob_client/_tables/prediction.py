@@ -40,8 +40,21 @@ def read_rows(
     Raises:
         DataError: They cannot be read, or lack the column that identifies them.
     """
+    return read_new_rows(given, files, parameters, wanted_by(preparation), id_column=id_column, preparation=preparation)
+
+
+def read_new_rows(
+    given: Any,
+    files: Mapping[str, bytes],
+    parameters: Mapping[str, Any],
+    wanted: Wanted,
+    *,
+    id_column: str | None = None,
+    preparation: Preparation | None = None,
+) -> Table:
+    """Do the same for any ``wanted`` columns. With a ``preparation``, a file without a header may lack the outcome."""
     # The job's rules in ``recode`` may name columns that new rows lack, such as the label. They then stay idle.
-    wanted = replace(wanted_by(preparation), allows_idle_rules=True, cell_remedy=_CELL_REMEDY)
+    wanted = replace(wanted, allows_idle_rules=True, cell_remedy=_CELL_REMEDY)
     if id_column is not None:
         id_key = name_key(id_column)
         wanted = replace(wanted, verbatim=id_key, groups=frozenset({id_key}))  # `Table.verbatim` then has the ids
@@ -53,7 +66,11 @@ def read_rows(
 
 
 def _read(
-    objects: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation, wanted: Wanted
+    objects: Any,
+    files: Mapping[str, bytes],
+    parameters: Mapping[str, Any],
+    preparation: Preparation | None,
+    wanted: Wanted,
 ) -> Table:
     # Only these settings apply to new rows. The others, such as the delimiter, describe how a site saved its file.
     shared = {name: parameters[name] for name in ("missingValues", "columns", "recode") if name in parameters}
@@ -64,7 +81,7 @@ def _read(
     if not files:
         are_rows = isinstance(objects, list) and all(isinstance(row, dict) for row in objects)
         if not are_rows or not objects:
-            example = preparation.terms[0].feature.key
+            example = preparation.terms[0].feature.key if preparation else min(wanted.expected, default="age")
             raise DataError(f'inputs: this model matches columns by name: send a file, or [{{"{example}": …}}]')
         return table_of(objects, without_names, wanted)
     if len(files) > 1:
@@ -73,7 +90,7 @@ def _read(
     table = read_table(content, without_names, wanted, name=file_name)
     if table.has_header:
         return table
-    names = _names(settings, preparation, len(table.keys))
+    names = _names(settings, preparation, len(table.keys)) if preparation else settings.columns
     if names is None:
         return table
     return read_table(content, settings.model_copy(update={"columns": names}), wanted, name=file_name)

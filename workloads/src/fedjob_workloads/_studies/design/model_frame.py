@@ -47,6 +47,8 @@ class Consent:
     """True if an estimate from this site's rows alone may appear under its name."""
     quantiles: bool = True
     """True if the site counts its values below thresholds that the aggregator chooses."""
+    is_masked: bool = False
+    """True under secure aggregation."""
     clearance: Clearance | None = None
     """In a project: the verdict of all sites. It decides which figures are withheld, in place of `min_cell`."""
 

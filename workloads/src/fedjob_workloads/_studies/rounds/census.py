@@ -26,6 +26,7 @@ from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import is_number, key_among
 from fedjob_protocol._tables.preparation import OTHER, Preparation
@@ -127,7 +128,9 @@ class Census:
     def _presence_slots(self) -> int:
         """One counter for all sites of a project, or one for each if the study estimates effects of single sites."""
         names_sites = self.selection.has_site_term or self.selection.parameters.site_estimates
-        return MAX_SITES if names_sites else 1
+        validation = self.selection.parameters.validation
+        leaves_sites_out = validation is not None and validation.method == LEAVE_SITE_OUT
+        return MAX_SITES if names_sites or leaves_sites_out else 1
 
     def contribute(self, frame: Frame) -> dict[str, Any]:
         """Return a site's part of each sum."""

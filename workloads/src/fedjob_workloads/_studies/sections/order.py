@@ -12,6 +12,7 @@ from fedjob_workloads._studies.sections.effects import EffectsSection
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.heterogeneity import HeterogeneitySection
 from fedjob_workloads._studies.sections.periods import PeriodsSection
+from fedjob_workloads._studies.sections.prediction import EquationSection, ValidationSection
 from fedjob_workloads._studies.sections.propensity import PropensitySection
 from fedjob_workloads._studies.sections.regression import RegressionSection
 from fedjob_workloads._studies.sections.survival import SurvivalSection
@@ -29,4 +30,6 @@ SECTIONS: Final[tuple[type[Section], ...]] = (
     PeriodsSection,
     EffectsSection,
     HeterogeneitySection,
+    EquationSection,
+    ValidationSection,
 )

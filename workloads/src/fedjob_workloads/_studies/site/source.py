@@ -94,13 +94,15 @@ class StudySource(TableSource):
 
     def _consent(self) -> Consent:
         min_cell = smallest_group(self.limits)
+        is_masked = secure_aggregation(self.config.privacy) is not None
         if self.offer is None:
-            return Consent(min_cell=min_cell, clearance=self.clearance)
+            return Consent(min_cell=min_cell, is_masked=is_masked, clearance=self.clearance)
         return Consent(
             min_cell=min_cell,
             event_times=self.limits.allow_event_times,
             site_estimates=self.offer.strict is not None and self.offer.strict.allows_site_estimates,
             quantiles=self.limits.allow_quantiles,
+            is_masked=is_masked,
             clearance=self.clearance,
         )
 

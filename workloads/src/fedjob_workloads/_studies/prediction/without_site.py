@@ -1,0 +1,62 @@
+"""Fit a study's model to all sites but one, for an internal-external cross-validation.
+
+The ordinary tasks run once more under other names, and the site that is left out adds zeros. Totals with and without
+it differ by its own sums, which undoes its masks. So each site must allow estimates of its own.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.rounds.task import Memory, Task
+from fedjob_workloads._studies.rounds.view import CENSUS, DESIGN, View
+
+
+class ViewWithout(View):
+    """A study's columns and levels, with the memories of the tasks that leave out one site."""
+
+    def __init__(self, whole: View, client: int) -> None:
+        super().__init__(whole.census, {CENSUS: whole.counts})
+        self._whole = whole
+        self._client = client
+
+    @override
+    def memory(self, task: str) -> Memory:
+        return self._whole.memory(task if task in (CENSUS, DESIGN) else self._name(task))
+
+    def renamed(self, tasks: Mapping[str, Task]) -> dict[str, Task]:
+        """Return some tasks as the whole study has to list them."""
+        others = frozenset(self.sites) - {self._client}
+        return {self._name(name): AtSomeSites(task, others) for name, task in tasks.items()}
+
+    def _name(self, task: str) -> str:
+        return f"site-{self._client}-out-{task}"
+
+
+@dataclass(frozen=True)
+class AtSomeSites(Task):
+    """A task to which only some clients add their rows."""
+
+    task: Task
+    clients: frozenset[int]
+
+    @override
+    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+        return self.task.ask(memory)
+
+    @override
+    def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
+        if not frame.consent.site_estimates:
+            raise DisclosureError("leaving out each site shows its own sums; that needs statistics.allowSiteEstimates")
+        if frame.client in self.clients:
+            return self.task.contribute(memory, frame)
+        return {name: np.zeros(channel.shape) for name, channel in self.ask(memory).items()}
+
+    @override
+    def update(self, memory: Memory, totals: Memory) -> Memory:
+        return self.task.update(memory, totals)
