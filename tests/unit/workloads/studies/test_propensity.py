@@ -190,3 +190,13 @@ def test_the_report_states_the_weights_and_hides_small_counts():
     assert {"balance", "overlap"} <= report.figures.keys()
     assert "probability of treatment (Surgery" in report.methods
     assert "allowed for the estimation of the weights" in report.methods
+
+
+@pytest.mark.parametrize("definition", ["treat == 1", "ifelse(treat == 1, 1, 0)", 'ifelse(treat == 1, "b", "a")'])
+def test_a_derived_treatment_and_the_site_act_like_columns(definition):
+    table = registry().eval("place = centre")
+    plain = studied(table, "pressure ~ treat", propensity="treat ~ age + place", estimand="ATT")
+    settings = {"derived": {"given": definition}, "estimand": "ATT", "by": "stage"}
+    result = studied(table, "pressure ~ given", propensity="given ~ age + .site", **settings)
+    _, effect = effects(result).values()
+    assert effect.model_dump() == pytest.approx(effects(plain)["treat"].model_dump())

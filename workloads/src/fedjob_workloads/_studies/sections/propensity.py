@@ -101,8 +101,14 @@ class PropensitySection(Section):
             return
         if not self.view.has_quantiles:
             yield f"there is no histogram of the propensity scores: {NO_QUANTILES}"
+        treatment = self._weights.treatment.formula.outcome
+        interacting = (variable for term in self.view.formula.terms if len(term) > 1 for variable in term)
+        if any(variable.columns == treatment.columns for variable in interacting):
+            yield "the balance is that of all rows; to weight and check a subgroup by itself, add a model with a subset"
         if self.view.formula.time:
             reason = "both would take a weight for a number of patients"
+            if not self.view.parameters.periods:
+                reason += "; periods shows whether the hazard ratio changes"
             yield f"with weights, there is no log-rank test and no test of proportional hazards: {reason}"
 
     def _size_warnings(self) -> Iterator[str]:

@@ -122,6 +122,8 @@ def _methods(words: Wording, stored: Propensity) -> Iterator[str]:
         f"and the others {if_untreated}; weights were neither stabilised nor truncated."
     )
     yield "Counts, descriptive tables and crude estimates are unweighted."
+    if words.is_survival:
+        yield "The follow-up and the numbers at risk are described without weights."
 
 
 def _rewording(words: Wording, report: Paper) -> dict[Subject, str]:
