@@ -34,6 +34,7 @@ from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
+from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._statistics.interface import SCHEMA, Inquiry, with_findings
 from fedjob_protocol._statistics.known import survey_checks
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening
@@ -97,7 +98,8 @@ class Analysis:
 class LocalProject:
     """Freezes a table with the columns ``site`` and ``id``. Columns of words are its declared categories."""
 
-    def __init__(self, folder, table, **proposal):
+    def __init__(self, folder, table, statistics=None, **proposal):
+        self._statistics = {"allowQuantiles": True, **(statistics or {})}
         self.folder = folder
         self.analyses = []
         self.sites = tuple(table.site.unique())
@@ -123,12 +125,12 @@ class LocalProject:
         self.document = Project(**proposal, **of_hub, data="patients", columns=[*self.categories], sites=self.sites)
         offer = {name: {"categories": levels} for name, levels in self.categories.items()}
         data = {"patients": {"name": "table", "path": "patients.csv", "group": "id", "offer": offer}}
-        trainers = [f"builtin:{name}" for name in ("linear", "logistic", "poisson", "cox")]
+        trainers = [f"builtin:{name}" for name in ("linear", "logistic", "poisson", "negbin", "cox", "finegray")]
         for site in self.sites:
             self._folder_of(site).mkdir(parents=True, exist_ok=True)
             state = self.folder / site
             table[table.site == site].drop(columns="site").to_csv(state / "patients.csv", index=False)
-            policy = {"strict": True, "statistics": {"allowQuantiles": True}, "data": data, "trainers": trainers}
+            policy = {"strict": True, "statistics": self._statistics, "data": data, "trainers": trainers}
             (state / "site.yaml").write_text(json.dumps(policy))
             self._policies[site] = read_site(state / "site.yaml")
             with mock.patch.object(changes, "_run_child", outcome_json):
@@ -141,7 +143,7 @@ class LocalProject:
 
     def ask(self, formula, *, is_exception=False, **settings):
         """Run a study as far as the sites allow."""
-        parameters = {"formula": formula, **settings}
+        parameters = as_in_manifest({"formula": formula, **settings})
         job = self._job(parameters)
         scope = analysis_of(job, Pins(job.spec.rounds, code=None, init_from=None))
         cohorts = {site: load_cohort(self._folder_of(site)) for site in self.sites}
@@ -164,7 +166,7 @@ class LocalProject:
         return self.folder / site / "projects" / self.document.name
 
     def _job(self, parameters):
-        read = Study(**parameters).selection().read
+        read = {key for model in Study(**parameters).selections().values() for key in model.read}
         columns = [{"name": name, "categories": levels} for name, levels in self.categories.items() if name in read]
         asked = {"model": {"name": "none"}, "strategy": {"name": "Study", "parameters": parameters}}
         job = requested_job(parse_analysis(asked | {"columns": columns, "rounds": MAX_ROUNDS}), self.document, "heart")

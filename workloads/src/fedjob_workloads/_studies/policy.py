@@ -5,10 +5,11 @@ strict policy accepts one. The site never parses a formula's text: it takes the 
 program has built. Sites, the hub and the coordinator's forecast load this part; it reads no file.
 
 A site's *terms* are its rules, and its *consents* are the exceptions that it grants. It publishes them in its *offer*,
-from which the coordinator *foresees* its objections.
+from which the coordinator *foresees* its objections. The rules apply to each model of a study's *plan*.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from pydantic import ValidationError
@@ -19,11 +20,24 @@ from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTe
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, STUDY, Selection, StudyParameters
+from fedjob_protocol._schemas.study_parameters import (
+    COX,
+    FINE_GRAY,
+    NEGATIVE_BINOMIAL,
+    ORDINAL,
+    STUDY,
+    Selection,
+    StudyParameters,
+)
+from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._studies.consent import rules
-from fedjob_workloads._studies.consent.outputs import OUTPUTS, StudyAtSite, in_words
+from fedjob_workloads._studies.consent import rules, wording
+from fedjob_workloads._studies.consent.facts import StudyAtSite
+from fedjob_workloads._studies.consent.fits import fits_of
+from fedjob_workloads._studies.consent.outputs import OUTPUTS
+
+_EXPRESSIONS: Final = ("formula", "subset", "propensity")
 
 
 class StudyPolicy(WorkloadPolicy):
@@ -32,7 +46,7 @@ class StudyPolicy(WorkloadPolicy):
     outputs = OUTPUTS
     explanation = "tables that describe the patients, regression models and survival curves"
     statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON})
-    extra_models = (ORDINAL,)
+    extra_models = (ORDINAL, NEGATIVE_BINOMIAL, FINE_GRAY)
     strict_algorithms = (STUDY,)
 
     @override
@@ -49,8 +63,9 @@ class StudyPolicy(WorkloadPolicy):
             yield Objection("trainers: a study has the model none, and no trainer; correct the job")
         if job.privacy and job.privacy.differential:
             yield Objection("strict: the sums of a study are exact; remove privacy.differential from the job")
-        if model := _stated_model(study):
-            yield from rules.model_objections(terms.trainers, model)
+        for name, fit in _fits(study):
+            if model := _stated_model(fit):
+                yield from _in_model(name, rules.model_objections(terms.trainers, model))
 
     @override
     def foreseen_objections(self, job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
@@ -58,51 +73,56 @@ class StudyPolicy(WorkloadPolicy):
         data = terms.data.get(job.data.name)
         if study is None or data is None or terms.consents is None:
             return
-        if model := _model_by_outcome(study, data):
-            yield from rules.model_objections(terms.trainers, model)
-        yield from map(Objection, rules.event_time_refusals(study, terms.consents))
-        if not terms.consents.site_estimates:
-            # An offer does not tell whether the site also refuses its own intercept, as in "+ .site". So only terms
-            # with its own effects are foreseen.
-            yield from map(Objection, rules.site_estimate_refusals(study.selection().formula, with_baseline=False))
+        for name, fit in _fits(study):
+            if model := _model_by_outcome(fit, data):
+                yield from _in_model(name, rules.model_objections(terms.trainers, model))
+            yield from _in_model(name, map(Objection, _lacking_consents(fit, terms.consents)))
 
     @override
     def column_use(self, job: ClientConfig, offered: Iterable[str] = ()) -> ColumnUse | None:
         study = _valid_study(job)
         if study is None:
             return ColumnUse(frozenset(), takes_all=False)
-        selection = study.selection(offered)
+        selections = study.selections(offered).values()
+        keys = frozenset(key for selection in selections for key in selection.read | selection.grouping)
         # The dot in "ill ~ ." stands for all other columns.
-        return ColumnUse(selection.read | selection.grouping, takes_all=study.has_dot)
+        return ColumnUse(keys, takes_all=any(model.has_dot for model in study.plan.values()))
 
     @override
     def purpose(self, job: ClientConfig, aim: str, terms: SiteTerms | None) -> Iterator[str]:
-        if study := _valid_study(job):
-            yield f"A statistical study. It {in_words(study)}."
-            yield f"So it estimates how the outcome {_outcome_text(study)} depends on the terms after the ~."
-            yield "It also describes these columns, as in Table 1 of a paper."
+        study = _valid_study(job)
+        if study is None:
+            return
+        yield f"A statistical study. It {wording.model_in_words(study.main)}."
+        yield f"So it estimates how the outcome {_outcome_text(study)} depends on the terms after the ~."
+        yield "It also describes these columns, as in Table 1 of a paper."
+        if study.derived:
+            yield f"It defines {wording.definitions(study)}."
+        for description in wording.further_models(study):
+            yield f"Its further {description}."
 
     @override
     def sent(self, job: ClientConfig, consents: Consents) -> Iterator[str]:
         if study := _valid_study(job):
-            yield from OUTPUTS.lines(StudyAtSite(_selection_at_any_site(study), consents))
+            models = [StudyAtSite(_selection_at_any_site(model), consents) for model in study.plan.values()]
+            yield from dict.fromkeys(line for model in models for line in OUTPUTS.lines(model))
 
     @override
     def risks(self, job: ClientConfig) -> Iterator[str]:
-        study = _valid_study(job)
-        if study is None or not secure_aggregation(job.privacy):
-            return
-        if any(node.is_constant(SITE) for node in study.formula.walk()):
-            yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
+        if study := _valid_study(job):
+            is_masked = secure_aggregation(job.privacy) is not None
+            yield from dict.fromkeys(line for _, fit in _fits(study) for line in _risks(fit, is_masked=is_masked))
 
     @override
     def readable_parameters(self, job: ClientConfig) -> dict[str, str]:
         study = _valid_study(job)
         if study is None:
             return {}
-        texts = {"formula": study.formula.text}
-        if study.subset:
-            texts["subset"] = study.subset.text
+        texts = {name: tree.text for name in _EXPRESSIONS if (tree := getattr(study, name))}
+        if study.derived:
+            texts["derived"] = wording.definitions(study)
+        if study.models:
+            texts["models"] = "; ".join(wording.further_models(study))
         return texts
 
     @override
@@ -114,24 +134,65 @@ class StudyPolicy(WorkloadPolicy):
     @override
     def log_line(self, job: ClientConfig) -> str | None:
         study = _valid_study(job)
-        return f"the study {in_words(study)}" if study else None
+        return f"the study {wording.in_words(study)}" if study else None
 
     @override
     def audit_fields(self, job: ClientConfig) -> AuditFields:
         if study := _valid_study(job):
-            return AuditFields(every_line={"outcome": _outcome_text(study)}, analysis={"study": in_words(study)})
+            outcomes = ", ".join(dict.fromkeys(map(_outcome_text, study.plan.values())))
+            return AuditFields(every_line={"outcome": outcomes}, analysis={"study": wording.in_words(study)})
         return AuditFields()
 
 
 def _read_study(job: ClientConfig) -> StudyParameters | Objection:
     """Return the study that a server has sent, without parsing any text, or the objection to it."""
     parameters = job.site_algorithm.parameters
-    if any(isinstance(parameters.get(name), str) for name in ("formula", "subset")):
+    if _has_text(parameters):
         return Objection("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
     try:
         return StudyParameters.model_validate(parameters)
     except ValidationError as error:
         return Objection(field_errors(error, "strategy", "parameters"), is_invalid=True)
+
+
+def _has_text(parameters: Mapping[str, Any]) -> bool:
+    """Return whether an expression of any model or derived column is a text, as in a manifest."""
+    entries: list[object] = [parameters]
+    for name in ("models", "derived"):
+        listed = parameters.get(name, ())
+        if not isinstance(listed, list | tuple):  # Python's short form, a mapping from names to texts
+            return True
+        entries += listed
+    settings = (entry for entry in entries if isinstance(entry, Mapping))
+    return any(isinstance(entry.get(name), str) for entry in settings for name in (*_EXPRESSIONS, "expression"))
+
+
+def _fits(study: StudyParameters) -> list[tuple[str, Selection]]:
+    """Return each regression of a plan, with the name of its model."""
+    return [(name, fit) for name, model in study.selections().items() for fit in fits_of(model)]
+
+
+def _in_model(name: str, objections: Iterable[Objection]) -> Iterator[Objection]:
+    return (replace(objection, message=rules.refused_in(name, objection.message)) for objection in objections)
+
+
+def _lacking_consents(fit: Selection, consents: Consents) -> Iterator[str]:
+    if fit.formula.time:
+        yield from rules.event_time_refusals(fit.parameters, consents)
+    if not consents.site_estimates:
+        # An offer does not tell whether the site also refuses its own intercept, as in "+ .site". So only terms
+        # with its own effects are foreseen.
+        yield from rules.site_estimate_refusals(fit, with_baseline=False)
+
+
+def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
+    study = fit.parameters
+    if is_masked and any(node.is_constant(SITE) for node in study.formula.walk()):
+        yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
+    if is_masked and (setting := rules.omitting_sites(study)):
+        yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
+    if study.validation and study.validation.method == EXTERNAL:
+        yield "Two validations with nearly equal coefficients can show the outcome of a patient whose group changes."
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:
@@ -153,18 +214,18 @@ def _outcome_text(study: StudyParameters) -> str:
     return left_side.text
 
 
-def _stated_model(study: StudyParameters) -> str | None:
+def _stated_model(fit: Selection) -> str | None:
     """Return the kind of regression, if it does not depend on the values of the outcome."""
-    return COX if study.selection().formula.time else study.model
+    return fit.parameters.model or (COX if fit.formula.time else None)
 
 
-def _model_by_outcome(study: StudyParameters, data: DataTerms) -> str | None:
+def _model_by_outcome(fit: Selection, data: DataTerms) -> str | None:
     """Return the regression that a site will choose for a study that states none, if its offer shows that."""
-    if _stated_model(study):
+    if _stated_model(fit):
         return None
-    if study.positive:  # it names the values that count as the event
+    if fit.parameters.positive:  # it names the values that count as the event
         return "logistic"
-    outcome = study.selection().formula.outcome
+    outcome = fit.formula.outcome
     if outcome.kind != "Column":
         return None
     if outcome.columns & data.class_columns:

@@ -90,6 +90,10 @@ class DataUse:
             return None
         return train.numbers
 
+    def by_model(self, train: Rows) -> Iterator[tuple["DataUse", Rows]]:
+        """Yield the use and the rows of each model of the job. The methods below answer for one of them."""
+        yield self, train
+
     def reported_counts(self, train: Rows, test: Rows) -> Iterator[Grouping]:
         """Yield the groupings that a report counts beyond the training rows, such as the reasons to drop a row."""
         fates = np.where(gaps(train.label), _LACKS_LABEL, _LACKS_INPUT)

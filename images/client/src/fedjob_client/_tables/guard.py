@@ -14,7 +14,7 @@ A *member* is a client that a site runs. Its *offer* has the policy's terms for 
 owner starts have none. A *key* is a column's normalised name.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -118,7 +118,11 @@ class TableGuard:
         file = replace(self._whole_file, summed=summed_columns(site, columns))
         if self.source.clearance and not len(site.train.numbers):  # in a project, a site may add only zeros
             return file, [RowSet(ANALYSED, site.train.numbers)]
-        return file, used_rows(site, columns, self.source.limits.min_cell)
+        return file, self._used_rows(columns)
+
+    def _used_rows(self, columns: Sequence[Column]) -> list[RowSet]:
+        """Return the sets of rows for the history. A job with several models has those of each."""
+        return used_rows(self.source.site, columns, self.source.limits.min_cell)
 
     @property
     def _refuses_small_groups(self) -> bool:

@@ -13,7 +13,7 @@ import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._tables.cells import cells_of, is_binary
-from fedjob_client._tables.data_use import Grouping, Variable
+from fedjob_client._tables.data_use import DataUse, Grouping, Variable
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.small_groups import withheld_columns
@@ -51,11 +51,16 @@ def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -
 
 def _reported_groupings(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -> Iterator[Grouping]:
     """Yield all ways in which a report divides rows."""
-    data_use = site.data_use
+    withheld = withheld_columns(site, limits.min_cell)
+    for data_use, rows in site.data_use.by_model(train):
+        yield from _groupings_of_model(data_use, rows, test, withheld)
+
+
+def _groupings_of_model(data_use: DataUse, train: Rows, test: Rows, withheld: set[str]) -> Iterator[Grouping]:
     yield from data_use.reported_counts(train, test)
     patients = train.patients
     arms = data_use.reported_arms()  # such as treated and control, if the report describes them apart
-    for variable in data_use.reported_variables(train, withheld_columns(site, limits.min_cell)):
+    for variable in data_use.reported_variables(train, withheld):
         for cells in _cells_of_variable(variable, patients):
             yield Grouping(cells, patients)
             if arms is not None:

@@ -1,7 +1,7 @@
 """Everything that a study sends from a site, besides the *survey*: the summary of columns in every job on tables.
 
 Each output has its row in the manual, and a function that words it for one study. The consent screen,
-``fedjob-client check`` and the audit log print those lines. Declare a new kind of sum here.
+``fedjob-client check`` and the audit log print those lines. Declare a new kind of sum in `method_outputs`.
 
 A *study* is an analysis with a model formula. Its *subset* is a condition on rows, and ``by`` is the column whose
 groups it compares, such as the treatment. *Consents* are the permissions in the site's policy, and *masks* are those of
@@ -9,44 +9,12 @@ secure aggregation.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
 
 from fedjob_protocol._policy.output import Output, OutputGroup
-from fedjob_protocol._policy.terms import Consents
 from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
-from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
-
-
-@dataclass(frozen=True, slots=True)
-class StudyAtSite:
-    """The facts that decide what is sent: the study with its expanded formula, and what the site's policy allows."""
-
-    selection: Selection
-    consents: Consents
-
-    @property
-    def is_survival(self) -> bool:
-        """True if the outcome is a time to an event."""
-        return self.selection.formula.time is not None
-
-
-def in_words(study: StudyParameters) -> str:
-    """Describe a study to the site's owner, in words that continue "The study …"."""
-    model = f"the {study.model} model " if study.model else ""
-    rows = f"the complete rows with {study.subset.text}" if study.subset else "all complete rows"
-    clauses = [f"fits {model}{study.formula.text} to {rows}"]
-    if study.positive:
-        clauses.append(f"counts {', '.join(map(str, study.positive))} as the event")
-    if study.by:
-        clauses.append(f"compares the groups of {study.by}")
-    if study.describe:
-        clauses.append(f"also describes {', '.join(study.describe)}")
-    if study.time_grid:
-        clauses.append(f"rounds times up to multiples of {study.time_grid:g}")
-    if study.site_estimates:
-        clauses.append("asks for each site's own estimate")
-    return "; ".join(clauses)
+from fedjob_workloads._studies.consent.facts import StudyAtSite
+from fedjob_workloads._studies.consent.method_outputs import METHOD_OUTPUTS
 
 
 def _inputs(facts: StudyAtSite) -> Iterator[str]:
@@ -73,6 +41,8 @@ def _census(_: StudyAtSite) -> Iterator[str]:
 
 
 def _table_one(facts: StudyAtSite) -> Iterator[str]:
+    if not facts.selection.parameters.has_table_one:
+        return
     by = facts.selection.parameters.by
     groups = f", also by {by} unless a cell is small" if by else ""
     yield f"for Table 1: counts, sums and squares{groups}"
@@ -95,8 +65,7 @@ def _follow_up(facts: StudyAtSite) -> Iterator[str]:
 
 
 def _curves(facts: StudyAtSite) -> Iterator[str]:
-    tells_times = facts.selection.parameters.time_grid or facts.consents.event_times
-    if facts.is_survival and tells_times:
+    if facts.tells_times:
         yield "for survival curves and the log-rank test: at each time, the events and the rows at risk in each group"
 
 
@@ -208,5 +177,6 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
             limits="`allowSiteEstimates`, `minCell`",
             lines=_site_estimate,
         ),
+        *METHOD_OUTPUTS,
     ),
 )

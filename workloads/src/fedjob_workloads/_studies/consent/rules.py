@@ -11,19 +11,27 @@ from typing import Final
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.offered_terms import offered_consents
-from fedjob_protocol._formula.terms import Formula, label
-from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._formula.sites import names_sites
+from fedjob_protocol._formula.terms import label
+from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._policy.method_rules import alternatives
 from fedjob_protocol._policy.terms import BUILT_IN, Consents, Objection
-from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 
 ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
 USE_GRID: Final = "round the times with strategy.parameters.timeGrid"
 STRATIFY: Final = "add strata(.site) to the formula"
+_ALLOW_ESTIMATES: Final = "or write `statistics: {allowSiteEstimates: true}` in the site's policy"
 NO_CONSENT: Final = (
     "a Cox model across sites needs sums by the time of each event, which can reveal single rows; "
     f"{ALLOW}, {USE_GRID}, or {STRATIFY}"
 )
+
+
+def refused_in(model: str, refusal: str) -> str:
+    """Name a plan's further model at the end of a refusal, which has to begin with its rule."""
+    return f"{refusal} (in model {model!r})" if model else refusal
 
 
 def model_objections(trainers: Sequence[str], model: str) -> Iterator[Objection]:
@@ -51,12 +59,24 @@ def _has_exact_times(study: StudyParameters) -> bool:
     return is_survival and study.time_grid is None
 
 
-def site_estimate_refusals(formula: Formula, *, with_baseline: bool) -> Iterator[str]:
-    """Refuse the terms that give an estimate of one site, for a site without ``allowSiteEstimates``.
+def omitting_sites(study: StudyParameters) -> str | None:
+    """Name the setting by which some totals lack chosen sites. Their difference to the full ones undoes the masks."""
+    if names_sites(study.subset):
+        return f"{SITE} in the subset"
+    if study.validation and study.validation.method == LEAVE_SITE_OUT:
+        return f"the validation {LEAVE_SITE_OUT}"
+    return None
+
+
+def site_estimate_refusals(selection: Selection, *, with_baseline: bool) -> Iterator[str]:
+    """Refuse the terms and settings that give an estimate of one site, for a site without ``allowSiteEstimates``.
 
     An interaction such as ``arm:.site`` always does. A site's own baseline, from ``.site`` or ``(1 | .site)``, counts
     only ``with_baseline``, since most studies need one.
     """
+    formula = selection.formula
+    if setting := omitting_sites(selection.parameters):
+        yield f"statistics.allowSiteEstimates: {setting} shows the sums of single sites; remove it, {_ALLOW_ESTIMATES}"
     names = []
     for term in formula.terms:
         if any(variable.key == SITE for variable in term):
@@ -66,8 +86,14 @@ def site_estimate_refusals(formula: Formula, *, with_baseline: bool) -> Iterator
     if formula.has_random_intercept and with_baseline:
         names.append(f"(1 | {SITE})")
     if names:
-        remedy = "remove the term, or write `statistics: {allowSiteEstimates: true}` in the site's policy"
+        remedy = f"remove the term, {_ALLOW_ESTIMATES}"
         yield f"statistics.allowSiteEstimates: {short_names(names)} gives this site's own estimate; {remedy}"
+
+
+def changed_treatment(variables: Iterable[Node]) -> str:
+    """Object to ``effect`` within a term such as ``I(age > 50 + 40 * arm)``, which has other groups for another arm."""
+    names = short_names(variable.text for variable in variables)
+    return f"with another treatment, {names} could single out patients; write it as an interaction, like arm:age"
 
 
 def short_names(texts: Iterable[str]) -> str:

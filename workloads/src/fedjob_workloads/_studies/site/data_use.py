@@ -1,12 +1,12 @@
 """Tell the client's general checks how a study uses a table.
 
-Three checks ask: the *survey*, which compares the sites' columns before round 1; the hiding of small cells in a report;
-and a strict site's *history*, its record of the rows in earlier jobs, whose sums must not differ by a few patients.
-The answers come from the *frame*: the study's variables in the complete rows of its subset. Columns are named by their
-*keys*, their normalised names.
+Two checks ask: the *survey*, which compares the sites' columns before round 1, and the hiding of small cells in a
+report. The answers come from each model's *frame*: its variables in the complete rows of its subset. Columns are named
+by their *keys*, their normalised names.
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import numpy as np
 from typing_extensions import override
@@ -21,16 +21,21 @@ from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_protocol._tables.summary import Design
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.site.model_columns import ModelColumns
 
 
 class StudyDataUse(DataUse):
-    """The use of a table by a formula."""
+    """The use of a table by the models of a study. The first frame is that of the main one."""
 
     can_hold_out = False
 
-    def __init__(self, design: Design, features: Sequence[Column], frame: Frame) -> None:
+    def __init__(
+        self, design: Design, features: Sequence[Column], frames: Sequence[Frame], offered_rows: Array
+    ) -> None:
         super().__init__(design, features, fits_regression=True)
+        self._frames = frames
+        self._offered_rows = offered_rows
+        self._selections = [frame.selection for frame in frames]
+        frame = frames[0]
         self._frame = frame
         self._selection = frame.selection
         self._formula = frame.selection.formula
@@ -39,21 +44,23 @@ class StudyDataUse(DataUse):
     @override
     def named_columns(self) -> frozenset[str]:
         """Return the columns that the study names itself, without those that a dot stands for."""
-        return self._study.selection().read
+        return frozenset(key for each in self._selections for key in each.parameters.selection().read)
 
     @override
     def slope_columns(self) -> frozenset[str]:
         """Return the covariates that enter the model as they are, so that a column of numbers gets a single slope."""
-        return frozenset(self._selection.plain) - self._formula.outcome.columns
+        return frozenset(key for each in self._selections for key in each.plain - each.formula.outcome.columns)
 
     @override
     def time_columns(self) -> frozenset[str]:
-        times = filter(None, (self._formula.start, self._formula.time, *self._formula.offsets))
+        formulas = [selection.formula for selection in self._selections]
+        times = (node for formula in formulas for node in (formula.start, formula.time, *formula.offsets) if node)
         return frozenset(key for time in times for key in time.columns)
 
     @override
     def ordered_columns(self) -> frozenset[str]:
-        return self._formula.outcome.columns if self._study.model == ORDINAL else frozenset()
+        outcomes = (each.formula.outcome for each in self._selections if each.parameters.model == ORDINAL)
+        return frozenset(key for outcome in outcomes for key in outcome.columns)
 
     @override
     def grouping_columns(self) -> frozenset[str]:
@@ -62,18 +69,25 @@ class StudyDataUse(DataUse):
 
     @override
     def is_left_out(self, key: str) -> bool:
-        return key not in self._selection.surveyed
+        return not any(key in selection.surveyed for selection in self._selections)
 
     @override
     def independent_rows(self, train: Rows) -> Array | None:
         """Return the rows that the model takes to be of different patients; ``None`` if it allows for clusters."""
         if self._formula.cluster is not None:
             return None
+        rows = np.asarray(self._offered_rows[self._frame.rows])
         has_intervals = self._formula.start is not None  # Surv(start, stop, event)
-        if has_intervals and len(train.numbers):
+        if has_intervals and len(rows):
             # A patient may have many intervals. Only a second event would break the model's assumption.
-            return np.asarray(train.numbers[self._likely_events()])
-        return train.numbers
+            return np.asarray(rows[self._likely_events()])
+        return rows
+
+    @override
+    def by_model(self, train: Rows) -> Iterator[tuple[DataUse, Rows]]:
+        for frame in filter(len, self._frames):
+            data_use = StudyDataUse(self._design, self._features, [frame], self._offered_rows)
+            yield data_use, replace(train, numbers=self._offered_rows[frame.rows])
 
     @override
     def reported_counts(self, train: Rows, test: Rows) -> Iterator[Grouping]:
@@ -102,11 +116,6 @@ class StudyDataUse(DataUse):
         """Return each row's group in Table 1, by the column that the parameter ``by`` names."""
         by = self._selection.by
         return None if by is None else cells_of([self._frame.values[by.key].data])
-
-    @override
-    def summed_groups(self, train: Rows, inputs: Sequence[Column]) -> Iterator[Array]:
-        """Yield the groups of rows whose sums the model's columns show."""
-        return ModelColumns(self._frame).groups()
 
     def _likely_events(self) -> Array:
         """Guess the rows with an event: those with a stated ``positive`` value, or else above the lowest value.

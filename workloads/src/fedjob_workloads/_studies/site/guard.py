@@ -7,25 +7,28 @@ A site that has a policy accepts a study only if that is strict. Its `StrictRule
 3. ``check_levels`` checks the categories that the server sends after the survey.
 
 As in every job, the site also checks the columns of its file, and compares the rows with those of earlier jobs.
+Each model of a plan passes all of this, and `plan_rows` compares the models with each other.
 
 The *survey* pools the sites' summaries of their columns before round 1, and its result is the *preparation*. The
 *frame* has the rows that the study analyses, and the *offer* is what the site's policy allows for this table.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from typing_extensions import override
 
 from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.small_groups import small_groups
-from fedjob_client._tables.statistics import usable
+from fedjob_client._tables.strict.row_sets import RowSet
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.errors import ColumnError, RefusedError
-from fedjob_protocol._formula.tree import FormulaError
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._studies.site.plan_rows import columns_of, compare_models, rows_of, sets_by_model
 from fedjob_workloads._studies.site.source import StudySource
+from fedjob_workloads._studies.site.table import naming_model
 
 
 class StudyGuard(TableGuard):
@@ -41,11 +44,12 @@ class StudyGuard(TableGuard):
         site = source.site
         if source.clearance and (site.frame.is_partial or source.config.data.partition):
             raise RefusedError("project: its rules count all rows of the cohort; remove heldOut and maxTrainSamples")
-        try:
-            columns_with_small_groups = small_groups(site, site.train, usable(site), offer)
-            source.strict_rules.check(site.frame, columns_with_small_groups)
-        except FormulaError as error:
-            raise ColumnError(str(error)) from None
+        for name, frame in site.frames.items():
+            with naming_model(name):
+                columns_with_small_groups = small_groups(site, rows_of(site, frame), columns_of(site, frame), offer)
+                source.strict_rules.check(frame, columns_with_small_groups)
+        if len(site.frames) > 1 and not source.clearance:
+            compare_models(site, source.limits)
         # The rules have let this site take part without any row, so the later checks must not demand one.
         if not len(site.frame):
             source.limits = source.limits.model_copy(update={"min_rows": 0})
@@ -55,7 +59,12 @@ class StudyGuard(TableGuard):
         """Check the server's columns and levels. The rows follow from the formula, so no model can change them."""
         self._check_declared(preparation)  # refuses a column that privacy.columns does not list
         if self.source.strict_rules:
-            self.source.strict_rules.check_levels(self.source.site.frame, preparation)
+            self.source.strict_rules.check_levels(self.source.site.frames.values(), preparation)
+
+    @override
+    def _used_rows(self, columns: Sequence[Column]) -> list[RowSet]:
+        models = sets_by_model(self.source.site, self.source.limits.min_cell)
+        return [row_set for sets in models.values() for row_set in sets]
 
     @override
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:

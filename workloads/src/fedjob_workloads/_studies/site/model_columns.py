@@ -30,9 +30,12 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.possible_cells import has_all_possible_cells
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.site.shapes import is_computed_number
+from fedjob_workloads._studies.survival.disclosure import local_events
 
 LOST_CONCEALMENT: Final = 1e-4
 """The factor by which computed terms may lower the concealment of a row, beyond what its extreme values explain."""
+MAX_SCORES: Final = 10
+"""Up to this many values, a number gives a propensity model no more than a factor does."""
 
 
 class ModelColumns:
@@ -46,6 +49,11 @@ class ModelColumns:
         self.sample = Sample(frame.columns, frame.consent.min_cell, frame.offered_patients).of(frame.rows)
         # Within one site, .site is a constant, which `distinct` drops.
         self._terms = _distinct_terms(map(distinct, self._formula.terms))
+        self._described = frame.selection.computed_descriptions
+        treatment_model = frame.selection.treatment_model
+        self._arm: Term = (treatment_model.outcome,) if treatment_model else ()
+        self._balanced = _distinct_terms(map(distinct, treatment_model.terms)) if treatment_model else []
+        """The terms of the propensity model, which are also summed within each arm."""
 
     @cached_property
     def parameters(self) -> int:
@@ -64,6 +72,27 @@ class ModelColumns:
             cells = cells_of(map(self._codes, factors))
             for number in range(cells.max() + 1):
                 yield cells == number
+        yield from self.events_by_period()
+
+    def events_by_period(self) -> Iterator[Array]:
+        """Yield the events of each arm in each of the ``periods``, unless the site tells their times anyway."""
+        study = self._frame.selection.parameters
+        if not (study.periods and study.effect and self._formula.time) or self._frame.consent.event_times:
+            return
+        periods = np.searchsorted(sorted(study.periods), self._frame.numbers(self._formula.time))
+        arms = self._factors([study.variable(study.effect)])
+        cells = cells_of([periods, *map(self._codes, arms)])
+        has_event = local_events(self._frame)
+        for number in np.unique(cells[has_event]):
+            yield has_event & (cells == number)
+
+    @cached_property
+    def has_known_weights(self) -> bool:
+        """True if a propensity model has no measurement, so that the server knows the weight of each cell."""
+        return bool(self._arm) and not any(all(map(self._is_measurement, term)) for term in self._balanced)
+
+    def _is_measurement(self, node: Node) -> bool:
+        return not self._is_factor(node) and len(np.unique(self._values(node).data)) > MAX_SCORES
 
     def small_tables(self) -> Iterator[str]:
         """Yield the name of each table that has a small cell, unless a part of it has one already."""
@@ -84,9 +113,13 @@ class ModelColumns:
     def isolates_rows(self) -> bool:
         """Return whether a weighted sum of the columns is, or nearly is, zero in all but a few rows."""
         formula = self._formula
-        computed = [node for node in formula.variables if not self._is_factor(node) and node.kind == "Call"]
+        described = [node for node in self._described if self._values(node).kind == "Number"]
+        described = [node for node in described if not self._is_factor(node)]
+        variables = [*self._frame.selection.modelled, *described]
+        computed = [node for node in variables if not self._is_factor(node) and node.kind == "Call"]
         others = distinct([formula.outcome, formula.start, formula.time, *formula.offsets, *self._strata, self._by])
-        columns = [*self._columns, *self._main_effects([*others, *self._numbers_inside(computed)])]
+        columns = [*self._columns, *self._main_effects([*others, *described, *self._numbers_inside(computed)])]
+        columns += self._coded([*self._balanced, *self._balanced_by_arm])
         with_computed = self._concealment(columns)
         if with_computed < EXACT:
             return True
@@ -118,9 +151,16 @@ class ModelColumns:
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
         """The columns of the model matrix, without the intercept."""
-        variables = [variable for term in self._terms for variable in term]
+        return self._coded(self._terms)
+
+    @property
+    def _balanced_by_arm(self) -> list[Term]:
+        return [(*self._arm, *term) for term in self._balanced]
+
+    def _coded(self, terms: list[Term]) -> tuple[Column, ...]:
+        variables = [variable for term in terms for variable in term]
         levels = {variable.key: self._levels(variable) for variable in variables if self._has_levels(variable)}
-        return coded_columns(self._terms, levels, has_intercept=True)
+        return coded_columns(terms, levels, has_intercept=True)
 
     def _main_effects(self, variables: Iterable[Node]) -> Iterator[Column]:
         """Yield the columns that each variable gives by itself: an indicator for each level, or its numbers."""
@@ -155,19 +195,16 @@ class ModelColumns:
 
     def _codes(self, node: Node) -> Array:
         values = self._values(node)
-        event_values = self._frame.selection.parameters.positive
-        if node == self._formula.outcome and event_values:  # the sums then only tell events from all other values
-            return np.asarray(np.isnan(values.positions(node, event_values)))
+        study = self._frame.selection.parameters
+        if node == self._formula.outcome and study.positive:  # the sums then tell only these causes from other values
+            causes = filter(None, (study.positive, study.competing))
+            return cells_of(np.isnan(values.positions(node, cause)) for cause in causes)
         return values.data
 
     @cached_property
     def _products(self) -> list[Term]:
         """The terms, and the products within expressions."""
-        products = list(self._terms)
-        for variable in self._formula.variables:
-            calls = filter(is_computed_number, expressions(variable))
-            products += [distinct(operands(call)) for call in calls if call.is_call("*", "ifelse")]
-        return products
+        return [*self._terms, *_products_within(self._formula.variables)]
 
     @cached_property
     def _named_tables(self) -> list[Term]:
@@ -175,6 +212,9 @@ class ModelColumns:
         tables = [distinct([self._by]), self._strata]
         tables += [self._factors([variable]) for variable in self._formula.variables]
         tables += [self._factors(term) for term in self._products]
+        tables += map(self._factors, self._balanced_by_arm)
+        for product in _products_within(self._described):
+            tables += [self._factors(product), distinct([self._by, *self._factors(product)])]
         return _distinct_terms(tables)
 
     def _crossed_tables(self) -> Iterator[Term]:
@@ -192,6 +232,22 @@ class ModelColumns:
                 for table in modelled_tables:
                     yield distinct([*factors, *table])
         yield from self._tables_of_by()
+        yield from _distinct_terms(self._weighted_tables())
+
+    def _weighted_tables(self) -> Iterator[Term]:
+        """Yield the tables in whose cells a weighted fit and its errors sum the outcome."""
+        treatment_model = self._frame.selection.treatment_model
+        if treatment_model is None:
+            return
+        # The treated then have the weight 1, so subtracting the plain sums leaves the other arm.
+        arm = self._arm if self._frame.selection.parameters.estimand == "ATT" else ()
+        of_weights = [*self._balanced, *_products_within(treatment_model.variables)]
+        for term in self._products:
+            for other in (*self._products, *of_weights):
+                yield self._factors([*arm, *term, *other])
+            if self.has_known_weights:
+                inputs = [node for node in treatment_model.variables if not self._is_measurement(node)]
+                yield distinct([*inputs, *self._factors(term)])
 
     def _tables_of_by(self) -> Iterator[Term]:
         """Yield the tables that the results count for each group of ``by``."""
@@ -225,6 +281,12 @@ class ModelColumns:
         filled_cells = cells_of(codes).max() + 1
         all_cells = math.prod(len(np.unique(values)) for values in codes)
         return bool(filled_cells < all_cells) and not has_all_possible_cells(conditions, self.sample)
+
+
+def _products_within(variables: Iterable[Node]) -> Iterator[Term]:
+    for variable in variables:
+        calls = filter(is_computed_number, expressions(variable))
+        yield from (distinct(operands(call)) for call in calls if call.is_call("*", "ifelse"))
 
 
 def _distinct_terms(terms: Iterable[Term]) -> list[Term]:

@@ -11,7 +11,7 @@ The *offer* is what the policy allows for this table; ``offer.own`` names the da
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
@@ -27,14 +27,23 @@ from fedjob_client._policy.refusal import refuse
 from fedjob_client._tables.cells import is_binary
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula.functions import operands, unwrapped
+from fedjob_protocol._formula.functions import branches, operands, unwrapped
+from fedjob_protocol._formula.sites import leaves_out
 from fedjob_protocol._formula.terms import Formula, distinct
-from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._numerics.patients import patient_total
+from fedjob_protocol._schemas.study_effects import joint_variables
 from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_workloads._studies.consent.rules import model_objections, short_names, site_estimate_refusals
+from fedjob_workloads._studies.consent.fits import fits_of
+from fedjob_workloads._studies.consent.rules import (
+    changed_treatment,
+    model_objections,
+    omitting_sites,
+    short_names,
+    site_estimate_refusals,
+)
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
@@ -66,6 +75,9 @@ class StrictRules:
         subset = selection.parameters.subset
         self._check_outcome(table, selection)
         self._check_positive(selection, sample)
+        self._check_choice_of_sites(selection)
+        if _is_left_out(selection, columns):
+            return
         if subset:
             _refuse_singling(singling_subset(subset, sample), sample)
             is_in_subset = np.nan_to_num(sample.values(subset).data) != 0
@@ -73,13 +85,21 @@ class StrictRules:
         self._check_rows(len(sample), sample.patients)
         if not len(sample):
             return
-        _check_dates(formula.variables, sample)
+        _check_dates(_summed(selection), sample)
         computed = [variable for variable in selection.required if variable.kind == "Call"]
-        _refuse_singling(singling_variables(computed, sample), sample)
+        _refuse_singling(singling_variables([*computed, *selection.computed_descriptions], sample), sample)
         _refuse_singling(_with_telling_sign(formula, sample), sample)
+        if not self._allows_small_groups and (joint := joint_variables(selection)):
+            raise RefusedError(f"statistics.allowSmallGroups: {changed_treatment(joint)}, {_EXCEPTION}")
 
     def check(self, frame: Frame, columns_with_small_groups: Collection[str]) -> None:
         """Check the model that the formula builds, given the columns of the file that have small groups."""
+        if _is_left_out(frame.selection, frame.columns):
+            return
+        for selection in fits_of(frame.selection):
+            self._check_fit(replace(frame, selection=selection), columns_with_small_groups)
+
+    def _check_fit(self, frame: Frame, columns_with_small_groups: Collection[str]) -> None:
         self._check_rows(len(frame), frame.patients)
         if not len(frame):  # all its sums are zero
             return
@@ -87,7 +107,7 @@ class StrictRules:
         model = ModelColumns(frame)
         sample = model.sample
         if len(frame) < frame.eligible:  # without the incomplete rows, a group may have become small
-            _refuse_singling(singling_variables(frame.selection.formula.variables, sample), sample)
+            _refuse_singling(singling_variables(_summed(frame.selection), sample), sample)
         reasons = [*objections(frame), *_site_estimates(frame, self.limits)]
         ratio = self.limits.max_parameter_ratio
         if model.parameters > ratio * sample.patient_count:
@@ -101,16 +121,19 @@ class StrictRules:
         if reasons:
             raise RefusedError("; ".join(reasons))
 
-    def check_levels(self, frame: Frame, preparation: Preparation) -> None:
+    def check_levels(self, frames: Collection[Frame], preparation: Preparation) -> None:
         """Refuse levels for a column that was checked as numbers: the server writes them, and could list each value."""
         keys_with_levels = {feature.key for feature in preparation.features if feature.levels}
-        for key in sorted(keys_with_levels & frame.columns.keys()):
-            values = frame.columns[key].of(frame.rows)
-            was_checked = values.kind == "Category" or key in frame.selection.categorical
-            is_harmless = was_checked or self._allows_small_groups or _has_two_values(values)
-            if values.kind == "Date" or not is_harmless:
-                problem = f"the model has categories for column {key!r}, which has none at this site"
-                raise RefusedError(f"strict: {problem}; list it in data.parameters.categorical")
+        for key in sorted(keys_with_levels):
+            reading = [frame for frame in frames if key in frame.columns]
+            # If one model has it as a factor, its small groups were sought in the rows of every model.
+            was_checked = any(_has_as_factor(frame, key) for frame in reading)
+            for frame in reading:
+                values = frame.columns[key].of(frame.rows)
+                is_harmless = was_checked or self._allows_small_groups or _has_two_values(values)
+                if values.kind == "Date" or not is_harmless:
+                    problem = f"the model has categories for column {key!r}, which has none at this site"
+                    raise RefusedError(f"strict: {problem}; list it in data.parameters.categorical")
 
     def _check_rows(self, rows: int, patients: Array | None) -> None:
         # A site that forbids small groups refuses zero rows too. Accepting none but refusing one would tell
@@ -125,6 +148,12 @@ class StrictRules:
                 "leave the site out, or, if its rows may be shown, write "
                 "`statistics: {minRows: 1, allowSmallGroups: true, maxParameterRatio: 100}` in its policy"
             )
+
+    def _check_choice_of_sites(self, selection: Selection) -> None:
+        """Ask for the consent also where no row is analysed, since the total without a site shows its part too."""
+        is_allowed = self.offer.strict is not None and self.offer.strict.allows_site_estimates
+        if omitting_sites(selection.parameters) and not is_allowed:
+            raise RefusedError("; ".join(site_estimate_refusals(selection, with_baseline=False)))
 
     def _check_model(self, frame: Frame) -> None:
         """If the study names no model, infer it from this site's outcome, and refuse it unless the policy lists it."""
@@ -156,7 +185,8 @@ class StrictRules:
         events_of_study = set(map(value_key, study.positive))
         events_of_policy = set(map(value_key, self.settings.positive or ()))
         selects_by_outcome = study.subset is not None and not study.subset.columns.isdisjoint(outcome_keys)
-        if events_of_study != events_of_policy or selects_by_outcome:
+        divides_further = bool(study.competing) or selection.formula.outcome.kind != "Column"
+        if events_of_study != events_of_policy or selects_by_outcome or divides_further:
             remedy = "give the study the same, and no subset by its outcome, or remove it from the site's policy"
             raise RefusedError(f"data: positive is set by the site; {remedy}")
 
@@ -172,17 +202,18 @@ class ClearedRules(StrictRules):
         sample = Sample(columns, self.offer.min_cell, patients)
         self._check_outcome(table, selection)
         self._check_positive(selection, sample)
-        _check_dates(selection.formula.variables, sample)
+        self._check_choice_of_sites(selection)
+        _check_dates(_summed(selection), sample)
         if not self.clearance.is_exception:
             # On all rows, since the few rows of a subset may not show that a function changes direction.
-            calls = _computed_numbers(selection.required)
+            calls = _computed_numbers([*selection.required, *selection.computed_descriptions])
             _refuse_singling(
                 (call for call in calls if has_pole(call, sample) and sample.has_rare_values(call)), sample
             )
             _refuse_singling(_with_telling_sign(selection.formula, sample), sample)
 
     @override
-    def check(self, frame: Frame, columns_with_small_groups: Collection[str]) -> None:
+    def _check_fit(self, frame: Frame, columns_with_small_groups: Collection[str]) -> None:
         if not len(frame):
             return
         self._check_model(frame)
@@ -190,8 +221,18 @@ class ClearedRules(StrictRules):
             raise RefusedError("; ".join(reasons))
         if not self.clearance.is_exception:
             sample = ModelColumns(frame).sample
-            calls = _computed_numbers(frame.selection.formula.variables)
+            calls = _computed_numbers(_summed(frame.selection))
             _refuse_singling((call for call in calls if is_steep(call) and is_dominated(call, sample)), sample)
+
+
+def _summed(selection: Selection) -> tuple[Node, ...]:
+    """Return the variables of the fits, and the computed ones that are only described."""
+    return (*selection.modelled, *selection.computed_descriptions)
+
+
+def _is_left_out(selection: Selection, columns: Mapping[str, Values]) -> bool:
+    """Return whether the subset excludes this site by its name. Having no row then answers no guess."""
+    return SITE in columns and leaves_out(selection.parameters.subset, columns[SITE].levels[0])
 
 
 def _computed_numbers(variables: Iterable[Node]) -> list[Node]:
@@ -220,6 +261,10 @@ def _column_key(table: Table, column: Cell) -> str:
     if type(column) is int and 0 <= column < len(table.keys):
         return table.keys[column]
     return key
+
+
+def _has_as_factor(frame: Frame, key: str) -> bool:
+    return frame.columns[key].kind == "Category" or key in frame.selection.categorical
 
 
 def _has_two_values(values: Values) -> bool:
@@ -255,6 +300,8 @@ def _is_stated_date(node: Node, sample: Sample) -> bool:
 
     That includes ``pmin(born, "1900-01-01")``, which reads a column but is the stated date in every row.
     """
+    if unwrapped(node).is_call("ifelse") and all(_is_stated_date(branch, sample) for branch in branches(node)):
+        return True
     reads_dates = any(sample.columns[key].kind == "Date" for key in node.columns)
     if not reads_dates:
         return True
@@ -268,7 +315,7 @@ def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
     Its own baseline, as with ``+ .site``, is refused only if the policy says ``allowSiteEstimates: false`` explicitly.
     """
     if not frame.consent.site_estimates:
-        yield from site_estimate_refusals(frame.selection.formula, with_baseline=limits.allow_site_estimates is False)
+        yield from site_estimate_refusals(frame.selection, with_baseline=limits.allow_site_estimates is False)
 
 
 def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: Collection[str]) -> str | None:
@@ -285,11 +332,15 @@ def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: 
     if names:
         if not columns_with_small_groups and model.is_crossed_only_for_by(names):
             remedy = "`by` (--by) asks for these counts, so omit it, join values"
+        elif not columns_with_small_groups and model.has_known_weights:
+            remedy = "weights from factors alone show each combination of them, so join values, use fewer factors"
         elif frame.selection.parameters.subset:
             remedy = "join values, use fewer terms, widen the subset"
         else:
             remedy = "join values, use fewer terms"
         return f"fewer than {min_cell} {unit} have some value of {short_names(names)}; {remedy}"
+    if any(0 < model.sample.count(group) < min_cell for group in model.events_by_period()):
+        return f"fewer than {min_cell} {model.sample.unit} of an arm have an event in some period; use wider periods"
     if has_steep_offset(frame, min_cell):
         problem = f"the offset is so steep that fewer than {min_cell} {model.sample.unit} could get all the weight"
         return f"{problem}; use it as a term, use its logarithm"

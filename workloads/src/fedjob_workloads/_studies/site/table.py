@@ -51,6 +51,7 @@ from fedjob_protocol._schemas.study_plan import MAIN, in_model
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_workloads._studies.consent.rules import refused_in
 from fedjob_workloads._studies.design.evaluation import site_column
 from fedjob_workloads._studies.design.factors import factor_columns, factors_of_others
 from fedjob_workloads._studies.design.model_frame import Consent, Family, Frame, model_frame
@@ -135,7 +136,7 @@ class StudyTable(SiteTable):
             if withheld.refusal_of(clearance):
                 continue
             factors = self._own_factors[name]
-            with _naming(name):
+            with naming_model(name):
                 selection = model.selection(dot_keys)
                 columns = {key: values_of(key, is_factor=key in factors) for key in sorted(selection.read)}
                 if model.subset and sites.names_sites(model.subset):
@@ -165,7 +166,7 @@ class StudyTable(SiteTable):
     @property
     @override
     def data_use(self) -> StudyDataUse:
-        return StudyDataUse(self.design, self.features, self.frame)
+        return StudyDataUse(self.design, self.features, list(self.frames.values()), self.offered_rows)
 
     @override
     def used(self, keys: object) -> tuple[Rows, Rows]:
@@ -287,7 +288,7 @@ class StudyTable(SiteTable):
 
 
 @contextmanager
-def _naming(model: str) -> Iterator[None]:
+def naming_model(model: str) -> Iterator[None]:
     """Name a further model in its errors."""
     try:
         yield
@@ -295,10 +296,8 @@ def _naming(model: str) -> Iterator[None]:
         raise ColumnError(in_model(model, str(error))) from None
     except ColumnError as error:
         raise ColumnError(in_model(model, str(error)), in_model(model, error.public)) from None
-    except RefusedError as error:  # its message must begin with the rule
-        if model == MAIN:
-            raise
-        raise RefusedError(f"{error} (in model {model!r})") from None
+    except RefusedError as error:
+        raise RefusedError(refused_in(model, str(error))) from None
 
 
 def _site_name(config: ClientConfig, subset: Node) -> str:

@@ -41,11 +41,11 @@ def objections(frame: Frame) -> list[str]:
     grid = frame.selection.parameters.time_grid
     if formula.time is None:
         return []
-    reasons = list(period_objections(frame, _local_events(frame)))
+    reasons = list(period_objections(frame, local_events(frame)))
     # Such a model needs no sums by time. If the site does not consent to them, the study merely has no curves.
     if is_stratified_by_site(formula) and grid is None:
         return reasons
-    times = exact_times(frame, _local_events(frame)).rounded(grid)
+    times = exact_times(frame, local_events(frame)).rounded(grid)
     return [*reasons, *_objections(frame, times)]
 
 
@@ -159,7 +159,7 @@ def _has_value(frame: Frame, listed: Iterable[bool | float | str]) -> Any:
     return frame.values[outcome.key].as_category(outcome).positions(outcome, keys) >= 0
 
 
-def _local_events(frame: Frame) -> Any:
+def local_events(frame: Frame) -> Any:
     """Flag the events before the sites have agreed on their code: the ``positive`` values, or else the highest.
 
     If all rows here have one value, it may really mean "no event". The rules give the same answer either way.

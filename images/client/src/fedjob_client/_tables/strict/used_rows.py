@@ -5,7 +5,7 @@ their sums is that patient's row. A job sums over its analysed rows, over groups
 in which a column has a value.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -16,6 +16,7 @@ from fedjob_client._tables.cells import gaps
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.strict.row_sets import ANALYSED, GROUP, RowSet
+from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._tables.summary import Outcome
 
@@ -31,9 +32,13 @@ def used_rows(site: SiteTable, columns: Sequence[Column], min_cell: int) -> list
     if evaluates_same_file and test.patient_count >= min_cell:  # metrics of fewer patients do not leave the site
         sets.append(RowSet(ANALYSED, np.union1d(train.numbers, test.numbers)))
         sets.append(RowSet(GROUP, test.numbers))
-    sets += islice(_groups(site, train, columns, min_cell), MAX_GROUPS)
-    sets += islice(_rows_with_values(train, columns), MAX_GROUPS)
-    return sets
+    return [*sets, *parts_of(train, site.data_use.summed_groups(train, columns), columns, min_cell)]
+
+
+def parts_of(train: Rows, groups: Iterable[Array], columns: Sequence[Column], min_cell: int) -> Iterator[RowSet]:
+    """Yield the sets within some rows, given a flag for each of these rows in each group."""
+    yield from islice(_groups(train, groups, min_cell), MAX_GROUPS)
+    yield from islice(_rows_with_values(train, columns), MAX_GROUPS)
 
 
 def summed_columns(site: SiteTable, columns: Sequence[Column]) -> frozenset[str]:
@@ -42,9 +47,9 @@ def summed_columns(site: SiteTable, columns: Sequence[Column]) -> frozenset[str]
     return frozenset(column.key for column in columns).union(outcome_keys)
 
 
-def _groups(site: SiteTable, train: Rows, columns: Sequence[Column], min_cell: int) -> Iterator[RowSet]:
+def _groups(train: Rows, groups: Iterable[Array], min_cell: int) -> Iterator[RowSet]:
     """Yield the groups that are neither all rows nor below the site's limit, which another rule covers."""
-    for is_in_group in site.data_use.summed_groups(train, columns):
+    for is_in_group in groups:
         if not is_in_group.all() and count_patients(is_in_group, train.patients) >= min_cell:
             yield RowSet(GROUP, train.numbers[is_in_group])
 

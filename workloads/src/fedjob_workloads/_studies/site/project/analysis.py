@@ -1,6 +1,6 @@
-"""Turn the job of a study into its submission to a project's pooled rules."""
+"""Turn the job of a study into its submission to a project's pooled rules, with one part for each fit of its plan."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -8,22 +8,28 @@ from typing_extensions import override
 
 from fedjob_client._tables.pooled.judge import MAX_COLUMNS
 from fedjob_client._tables.pooled.ledger import Column, Ledger
-from fedjob_client._tables.pooled.refusals import too_many_columns
+from fedjob_client._tables.pooled.refusals import in_model, too_many_columns
 from fedjob_client._tables.pooled.submission import Analysis, CohortRows, Figure, Submission, columns_of
 from fedjob_client._tables.reading.settings import column_keys, table_settings
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._formula.sites import names_sites
+from fedjob_protocol._formula.tree import FormulaError, column
+from fedjob_protocol._schemas import withheld
+from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._tables.keys import key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._studies.consent.fits import fits_of
+from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
-from fedjob_workloads._studies.site.project import columns, form, parts
-from fedjob_workloads._studies.site.project.columns import CodedStudy, Listing
+from fedjob_workloads._studies.site.project import columns, form, lists, parts
+from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.gaps import Gaps, gaps_of
+from fedjob_workloads._studies.site.project.lists import Listing
 from fedjob_workloads._studies.site.project.variables import Variables
 
 
@@ -38,11 +44,20 @@ class StudyAnalysis(Analysis):
         ignored = column_keys(table_settings(config.data).ignore)
         behind_dot = [key for key in categories.keys() - ignored if not self._declared.is_date(key)]
         try:
-            self._selection = StudyParameters.model_validate(config.site_algorithm.parameters).selection(behind_dot)
+            self._selections = StudyParameters.model_validate(config.site_algorithm.parameters).selections(behind_dot)
         except FormulaError as error:
             raise RefusedError(f"formula: {error}") from None
-        self._categorical = self._selection.categorical.union(
-            key for key in self._selection.surveyed if categories.get(key) or self._declared.is_category(key)
+        self.further_models = tuple(name for name in self._selections if name != MAIN)
+        if names_sites(self._selections[MAIN].parameters.subset):
+            raise RefusedError(
+                "project: all its sites take part in the main model; use .site in a further one's subset"
+            )
+        # Every model counts the levels of a column that any of them has as a factor.
+        self._categorical = frozenset(
+            key
+            for selection in self._selections.values()
+            for key in selection.surveyed
+            if key in selection.categorical or categories.get(key) or self._declared.is_category(key)
         )
         for key in sorted(self._categorical):
             levels = self._declared.levels.get(key, ())
@@ -52,61 +67,81 @@ class StudyAnalysis(Analysis):
 
     @override
     def submission(self, ledger: Ledger) -> Submission:
-        try:
-            return self._submission(ledger)
-        except FormulaError as error:
-            raise RefusedError(f"formula: {error}") from None
+        fits: list[Submission] = []
+        earlier = list(ledger.columns)
+        for name, model in self._selections.items():
+            for selection in fits_of(model):
+                try:
+                    fit = self._of_fit(selection, ledger, earlier)
+                except FormulaError as error:
+                    raise RefusedError(in_model(name, f"formula: {error}")) from None
+                optional = tuple(self._named(fit.optional, name)) if selection is model else ()
+                fits.append(replace(fit, name=name, optional=optional))
+                earlier += columns_of(fit.required)
+        main, *further = _on_one_route(fits)
+        return replace(main, further=tuple(further))
 
-    def _submission(self, ledger: Ledger) -> Submission:
-        selection = self._selection
+    def _named(self, optional: Iterable[Figure], model: str) -> Iterator[Figure]:
+        """Name a model's optional figures. The plan has one survey, which looks for its own under the plain names."""
+        further_keys = self._selections[model].surveyed - self._selections[MAIN].surveyed
+        of_survey = {withheld.overall(column(key)) for key in further_keys}
+        for figure in optional:
+            yield figure._replace(name=withheld.of_model(model, figure.name))
+            if figure.name in of_survey:
+                yield figure
+
+    def _of_fit(self, selection: Selection, ledger: Ledger, earlier: Sequence[Column]) -> Submission:
         outcome = selection.formula.outcome
         model = selection.parameters.model
         two_valued = frozenset(key for key, is_two_valued in ledger.is_two_valued.items() if is_two_valued)
         variables = Variables(self._declared, self._categorical, two_valued)
         # Without a stated model, the study chooses one by the values of the outcome.
         seems_linear = model is None and selection.formula.time is None and not variables.is_factor(outcome)
-        may_be_linear = model == "linear" or (model is None and not self._has_events(variables))
+        may_be_linear = model == "linear" or (model is None and not self._has_events(selection, variables))
         gaps = gaps_of(selection, self._declared, ledger)
         study = CodedStudy(selection, variables, gaps=gaps, is_linear=model == "linear" or seems_linear)
         alone = replace(study, gaps=Gaps())  # for the figures that are not compared with other rows
 
         by_site_advice = form.by_site_advice(selection, may_be_linear=may_be_linear)
-        required = _figures(study, columns.REQUIRED)
+        required = _figures(study, lists.REQUIRED)
         measured = Figure("the outcome", study.within([parts.value(outcome)]), 'state model="logistic"')
-        objections = self._objections(study, ledger, required, is_pooled=by_site_advice is None)
+        objections = self._objections(study, earlier, required, is_pooled=by_site_advice is None)
         return Submission(
             is_pooled=by_site_advice is None,
+            omits_sites=omitting_sites(selection.parameters) is not None,
             by_site_advice=by_site_advice or "",
             objection=next(objections, None),
             analysed=study.analysed,
             parameters=_parameters(study),
             required=required,
-            optional=_figures(study, columns.OPTIONAL),
-            fitted=_figures(alone, columns.FITTED),
+            optional=_figures(study, lists.OPTIONAL),
+            fitted=_figures(alone, lists.FITTED),
             separable=columns_of(_figures(study, [columns.centred_columns])),
             informs_fit=self._informs_fit(study),
             terms=_figures(alone, [columns.model_columns, columns.stratified_columns]),
             measured=measured if seems_linear else None,
         )
 
-    def _has_events(self, variables: Variables) -> bool:
+    def _has_events(self, selection: Selection, variables: Variables) -> bool:
         """Return whether the outcome is sure to give a logistic model."""
-        outcome = self._selection.formula.outcome
+        outcome = selection.formula.outcome
         key = source_column(outcome)
         levels = variables.levels(outcome)
-        if key is None or self._declared.is_category(key) or key not in self._selection.plain:
+        if key is None or self._declared.is_category(key) or key not in selection.plain:
             return bool(levels)
         return set(levels) == {NO, YES}
 
     def _objections(
-        self, study: CodedStudy, ledger: Ledger, required: Iterable[Figure], *, is_pooled: bool
+        self, study: CodedStudy, earlier: Sequence[Column], required: Iterable[Figure], *, is_pooled: bool
     ) -> Iterator[str]:
         if is_pooled:  # otherwise each site refuses the values that are rare there
-            yield from form.guesses(self._selection, self._declared)
+            yield from form.guesses(study.selection, self._declared)
         if not study.is_linear:
-            yield from form.steered_weights(self._selection)
-        yield from form.computed_counts(self._selection)
-        yield from form.surplus_curves(ledger.columns, columns_of(required))
+            yield from form.steered_weights(study.selection)
+        yield from form.computed_counts(study.selection)
+        yield from form.unlisted_groups(study.selection)
+        described = map(parts.value, study.selection.computed_descriptions)
+        yield from form.surplus_curves(earlier, [*columns_of(required), *described])
 
     def _informs_fit(self, study: CodedStudy) -> bool:
         """Return false if this site fits its own intercept to a constant outcome, which can leave it no weight."""
@@ -114,11 +149,25 @@ class StudyAnalysis(Analysis):
             return True
         outcome = study.formula.outcome
         is_analysed = self._rows.column(study.analysed) != 0
-        if positive := self._selection.parameters.positive:
+        if positive := study.selection.parameters.positive:
             values = self._rows.matrix(parts.level_flags(outcome, map(value_key, positive)), is_analysed).max(axis=1)
         else:
             values = self._rows.matrix(study.variables.columns(outcome), is_analysed)
         return bool(np.any(values != values[:1]))
+
+
+def _on_one_route(fits: Sequence[Submission]) -> list[Submission]:
+    """Send all fits by site if one has to go that way, and say so in the advice for the others."""
+    cause = next((fit for fit in fits if not fit.is_pooled), None)
+    if cause is None:
+        return list(fits)
+    model = f"model {cause.name!r}" if cause.name else "the main model"
+    apart = f"that is because of {model}; run the two as separate analyses"
+    routed = []
+    for fit in fits:
+        of_others = cause.by_site_advice if fit.name == cause.name else apart
+        routed.append(replace(fit, is_pooled=False, by_site_advice=fit.by_site_advice or of_others))
+    return routed
 
 
 def _figures(study: CodedStudy, listings: Iterable[Listing]) -> tuple[Figure, ...]:

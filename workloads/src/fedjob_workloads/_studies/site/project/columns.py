@@ -3,15 +3,13 @@
 For ``ill ~ age + sex`` in the subset ``age >= 40``, these are the flag of the analysed rows, and its products with
 ``age`` and with each level of ``ill`` and ``sex``. They come in *figures*, each with a name and a way on for a refusal.
 
-The three lists at the end say which figures a study has. To cover a new kind of sum, write a function that yields its
-figures, and add it to one of them. A *grouping* has a flag for each of some groups.
+`lists` says which figures a study has. A *grouping* has a flag for each of some groups.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import combinations
-from typing import Final, TypeAlias
 
 from fedjob_client._tables.pooled.ledger import EVERYONE, Column, product, unique
 from fedjob_client._tables.pooled.submission import Figure
@@ -53,6 +51,12 @@ class CodedStudy:
         """The terms and calls in which one input can switch another on, as in ``arm:age`` and ``log(age + arm)``."""
         calls = distinct(node for variable in self.formula.variables for node in parts.arithmetic(variable))
         return [*(term for term in self.terms if len(term) > 1), *((call,) for call in calls if _is_product(call))]
+
+    @cached_property
+    def balanced(self) -> list[Term]:
+        """The terms of the propensity model, without ``.site``."""
+        model = self.selection.treatment_model
+        return [term for term in dict.fromkeys(map(distinct, model.terms if model else ())) if term]
 
     @cached_property
     def multipliers(self) -> list[Term]:
@@ -110,7 +114,8 @@ def factors(study: CodedStudy) -> Iterator[Figure]:
 def ingredients(study: CodedStudy) -> Iterator[Figure]:
     """Yield the inputs, groups and summands of computed numbers, so that ``I((age > 97) + chol/1e4)`` hides nothing."""
     variables = study.variables
-    for variable in study.formula.variables:
+    described = [node for node in study.selection.computed_descriptions if not variables.is_factor(node)]
+    for variable in (*study.formula.variables, *described):
         columns: list[Column] = []
         for node in parts.arithmetic(variable):
             if node.is_call("+", "-"):
@@ -168,8 +173,11 @@ def table_one(study: CodedStudy) -> Iterator[Figure]:
     for node in study.selection.variables:
         yield Figure(withheld.overall(node), study.within(variables.described(node)))
     if by := study.selection.by:
-        for node in study.selection.variables:
+        has_table_one = study.selection.parameters.has_table_one
+        for node in study.selection.variables if has_table_one else distinct([study.formula.outcome, by]):
             columns = variables.described(node)
+            if node in study.selection.computed_descriptions:  # as in I(marker * (age > 50))
+                columns = unique([*crossed(variables.groupings(node)), *columns])
             by_group = crossed([variables.columns(by), columns])
             yield Figure(withheld.by_group(node), study.within([*columns, *by_group]))
 
@@ -199,7 +207,7 @@ def pairs_of_terms(study: CodedStudy) -> Iterator[Figure]:
     has_only_two_factors = len(inputs) <= 2 and all(map(study.variables.is_factor, inputs))
     if study.is_linear or (has_only_two_factors and not formula.has_site_intercepts):
         return
-    cells = {term: _cells(term, study.variables) for term in study.terms}
+    cells = {term: cells_of_term(term, study.variables) for term in study.terms}
     cells = {term: columns for term, columns in cells.items() if len(columns) > 1}
     has_pair = len(cells) > 1 or len(study.variables.groupings(*inputs)) > 1  # one term may be I(a + b)
     if not has_pair and not formula.has_site_intercepts:
@@ -211,7 +219,7 @@ def pairs_of_terms(study: CodedStudy) -> Iterator[Figure]:
         yield study.figure([*first, *second], crossed([cells[first], cells[second]]))
 
 
-def _cells(term: Term, variables: Variables) -> Grouping:
+def cells_of_term(term: Term, variables: Variables) -> Grouping:
     """Return the cells of a term. A score such as 0, 1, 2 counts too, since it leaves out the rows with 0."""
     scores = [
         node for node in term if not variables.is_factor(node) and source_column(node) in variables.declared.levels
@@ -226,19 +234,19 @@ def products_with_numbers(study: CodedStudy) -> Iterator[Figure]:
     """
     variables = study.variables
     for term in study.products:
-        measured = _measurements(term, variables)
+        measured = measurements(term, variables)
         if not measured or len({key for node in term for key in node.columns}) < 2:
             continue
         keys = {key for node in measured for key in node.columns}
         weights = [EVERYONE, *(parts.value(node) for node in measured if node.columns < keys)]
         for other in study.multipliers:
-            further = [parts.value(node) for node in _measurements(other, variables) if keys.isdisjoint(node.columns)]
+            further = [parts.value(node) for node in measurements(other, variables) if keys.isdisjoint(node.columns)]
             if len(weights) > 1 or further:
                 groupings = variables.groupings(*term, *other)
                 yield study.figure([*term, *other], crossed([[EVERYONE, *further], weights, *groupings]))
 
 
-def _measurements(term: Term, variables: Variables) -> Term:
+def measurements(term: Term, variables: Variables) -> Term:
     """Return the columns of numbers in a term, and their sums and differences, which may be 0 in other rows."""
     nodes = distinct(node for variable in term for node in parts.arithmetic(variable))
     columns = [node for node in nodes if node.kind == "Column"]
@@ -264,7 +272,7 @@ def centred_columns(study: CodedStudy) -> Iterator[Figure]:
     if study.formula.has_site_intercepts:
         yield from model_columns(study)
         for term in study.terms:
-            yield study.figure(term, _cells(term, study.variables))
+            yield study.figure(term, cells_of_term(term, study.variables))
 
 
 def outcome_in_groups(study: CodedStudy) -> Iterator[Figure]:
@@ -275,22 +283,3 @@ def outcome_in_groups(study: CodedStudy) -> Iterator[Figure]:
     for node in distinct(node for term in study.terms for node in term):
         for groups in study.variables.groupings(node):
             yield study.figure([outcome, node], crossed([[parts.value(outcome)], groups]))
-
-
-Listing: TypeAlias = Callable[[CodedStudy], Iterable[Figure]]
-
-REQUIRED: Final[tuple[Listing, ...]] = (
-    analysed_rows,
-    factors,
-    interactions,
-    products_with_factors,
-    groups_of_curves,
-    ingredients,
-    numbers,
-    model_columns,
-)
-"""If one of these figures fails, the study is refused."""
-OPTIONAL: Final[tuple[Listing, ...]] = (table_one, flow_of_rows)
-"""If one of these fails, all sites withhold it."""
-FITTED: Final[tuple[Listing, ...]] = (pairs_of_terms, stratified_columns, products_with_numbers, outcome_in_groups)
-"""These are required too, but they belong to the weights and products of one fit, and are judged among themselves."""

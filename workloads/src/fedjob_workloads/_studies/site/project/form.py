@@ -14,9 +14,12 @@ from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import operands, source_column, unwrapped
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_effects import joint_variables
+from fedjob_protocol._schemas.study_parameters import NEGATIVE_BINOMIAL, Selection
+from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._tables.keys import key_among, value_key
-from fedjob_workloads._studies.consent.rules import short_names
+from fedjob_workloads._studies.consent.fits import fits_of
+from fedjob_workloads._studies.consent.rules import changed_treatment, omitting_sites, short_names
 from fedjob_workloads._studies.site.offsets import is_exposure
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
@@ -24,6 +27,7 @@ from fedjob_workloads._studies.site.sample import expressions
 from fedjob_workloads._studies.site.shapes import LOGARITHMS
 
 POOLED_MODELS: Final = (None, "linear", "logistic", "poisson")
+_COUNT_MODELS: Final = ("poisson", NEGATIVE_BINOMIAL)
 MAX_CURVES: Final = 4
 """The most curved functions of one column in a project."""
 _FEWER_GROUPS: Final = "merge levels, use fewer terms"
@@ -33,15 +37,25 @@ def by_site_advice(selection: Selection, *, may_be_linear: bool) -> str | None:
     """Return ``None`` if a study can be pooled. Otherwise, return the way on in case a site refuses it."""
     formula = selection.formula
     study = selection.parameters
+    if setting := omitting_sites(study):
+        return f"{setting} needs allowSiteEstimates at every site; remove it, {_FEWER_GROUPS}"
     if formula.time:
         ways = [] if formula.adjusts_for_site else ["add strata(.site)"]
         if study.time_grid:
             ways.append("use a wider time_grid")
+        if study.periods:
+            ways.append("use wider periods or those of earlier analyses")
         return ", ".join([*ways, _FEWER_GROUPS])
     if study.model not in POOLED_MODELS:
         return f"use a linear, logistic or Poisson model, {_FEWER_GROUPS}"
     if study.site_estimates:
         return f"omit site_estimates, {_FEWER_GROUPS}"
+    if study.validation:  # each site ranks its own patients
+        return f"omit validation, {_FEWER_GROUPS}"
+    if study.propensity and any(
+        fit.formula.adjusts_for_site or fit.formula.has_site_term for fit in fits_of(selection)
+    ):
+        return f"leave out the terms with .site, {_FEWER_GROUPS}"
     if study.robust or formula.cluster:
         return f"omit robust and cluster(), {_FEWER_GROUPS}"
     # In these two models, a fit within sites has the plain fit's weights, apart from one factor for each site. So the
@@ -58,7 +72,7 @@ def by_site_advice(selection: Selection, *, may_be_linear: bool) -> str | None:
 
 def guesses(selection: Selection, declared: Declared) -> Iterator[str]:
     """Object to each test for a value that the project does not declare, such as ``weight == 83.4``."""
-    for expression in distinct([*selection.required, selection.parameters.subset]):
+    for expression in distinct([*selection.required, *selection.computed_descriptions, selection.parameters.subset]):
         for node in expressions(expression):
             if node.is_call("==", "!=", "%in%", *functions.FACTORS) and not _tests_levels(node, declared):
                 problem = f"{short_names([node.text])} tests for a value that the sites do not list as a category"
@@ -75,7 +89,8 @@ def _instead_of_guess(call: Node, declared: Declared) -> str:
 def _tests_levels(call: Node, declared: Declared) -> bool:
     tested = distinct(operands(call))
     for node in tested:
-        if not unwrapped(node).is_call(*parts.WITH_LEVELS) and not node.columns <= declared.levels.keys():
+        choices = functions.branches(node)  # ifelse(age > 50, 1, 2) has only stated values
+        if not all(functions.has_levels(each) or each.columns <= declared.levels.keys() for each in choices):
             return False
     levels = declared.levels.get(source_column(tested[0]) or "")
     if levels is None or len(tested) > 1:
@@ -91,7 +106,7 @@ def _tests_levels(call: Node, declared: Declared) -> bool:
 def steered_weights(selection: Selection) -> Iterator[str]:
     """Object to the ways in which a formula could put the weights of a fit that is not linear on chosen rows."""
     formula = selection.formula
-    if formula.offsets and not (selection.parameters.model == "poisson" and is_exposure(formula.offsets)):
+    if formula.offsets and not (selection.parameters.model in _COUNT_MODELS and is_exposure(formula.offsets)):
         problem = "an offset can put all weight on one patient"
         yield f"{problem}; use it as a term, use offset(log(column)) in a Poisson model"
     for node in (*(node for term in formula.terms for node in term), *formula.offsets):
@@ -100,10 +115,20 @@ def steered_weights(selection: Selection) -> Iterator[str]:
             yield f"{problem}; leave it out"
 
 
+def unlisted_groups(selection: Selection) -> Iterator[str]:
+    """Object to the groups that the researcher can choose, but that are no columns of the actual rows."""
+    validation = selection.parameters.validation
+    if validation and validation.method == EXTERNAL:
+        problem = "stated coefficients can move single patients between the groups of a validation"
+        yield f"{problem}; validate the study's own fit"
+    if joint := joint_variables(selection):
+        yield changed_treatment(joint)
+
+
 def computed_counts(selection: Selection) -> Iterator[str]:
     """Object to a Poisson outcome such as ``I(weight - 41.3)``, since the study tells whether any row's is negative."""
     outcome = selection.formula.outcome
-    if selection.parameters.model == "poisson" and not _is_count(outcome):
+    if selection.parameters.model in _COUNT_MODELS and not _is_count(outcome):
         problem = f"the check that {short_names([outcome.text])} has only counts could show a patient's value"
         yield f"{problem}; use a column, a condition or a sum of these as the outcome"
 

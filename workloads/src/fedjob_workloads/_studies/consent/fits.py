@@ -1,0 +1,20 @@
+"""List the regressions that one model of a study fits, so that each passes the rules for a formula."""
+
+from dataclasses import replace
+
+from fedjob_protocol._formula.terms import distinct
+from fedjob_protocol._schemas.study_parameters import FurtherModel, Selection
+
+
+def fits_of(selection: Selection) -> list[Selection]:
+    """Return a model, and with propensity weights the logistic model of its treatment, on the same rows."""
+    formula = selection.treatment_model
+    study = selection.parameters
+    if formula is None or study.propensity is None:
+        return [selection]
+    cluster = selection.formula.cluster
+    own_keys = {node.key for node in distinct([*formula.variables, cluster])}
+    # A row that lacks one of these is left out, as for a subtracted term.
+    of_outcome = tuple(node for node in selection.required if node.key not in own_keys)
+    settings = FurtherModel.model_construct(formula=study.propensity, model="logistic", subset=study.subset)
+    return [selection, Selection(settings, replace(formula, cluster=cluster, removed=of_outcome))]

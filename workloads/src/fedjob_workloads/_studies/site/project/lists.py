@@ -1,0 +1,38 @@
+"""The figures that each fit of a study submits to a project's rules, in the order in which they are judged.
+
+To cover a new kind of sum, write a function that yields its figures, and add it to one of these lists.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Final, TypeAlias
+
+from fedjob_client._tables.pooled.submission import Figure
+from fedjob_workloads._studies.site.project import columns, treatment_columns
+
+Listing: TypeAlias = Callable[[columns.CodedStudy], Iterable[Figure]]
+
+REQUIRED: Final[tuple[Listing, ...]] = (
+    columns.analysed_rows,
+    columns.factors,
+    columns.interactions,
+    columns.products_with_factors,
+    columns.groups_of_curves,
+    treatment_columns.events_by_period,
+    treatment_columns.known_weights,
+    treatment_columns.balance,
+    columns.ingredients,
+    columns.numbers,
+    columns.model_columns,
+    treatment_columns.standardised_columns,
+)
+"""If one of these figures fails, the study is refused."""
+OPTIONAL: Final[tuple[Listing, ...]] = (columns.table_one, columns.flow_of_rows)
+"""If one of these fails, all sites withhold it."""
+FITTED: Final[tuple[Listing, ...]] = (
+    columns.pairs_of_terms,
+    treatment_columns.weighted_pairs,
+    columns.stratified_columns,
+    columns.products_with_numbers,
+    columns.outcome_in_groups,
+)
+"""These are required too, but they belong to the weights and products of one fit, and are judged among themselves."""
