@@ -126,7 +126,7 @@ def test_a_site_checks_the_coefficients_of_every_step(strict, monkeypatch, after
 
     def with_other_coefficients(study, state, totals):
         state = update(study, state, totals)
-        changes = {"treatment.estimate": np.array([0.0, 15.0])} if after in state.arrays else {}
+        changes = {"propensity.estimate": np.array([0.0, 15.0])} if after in state.arrays else {}
         return state.replace(arrays={**state.arrays, **changes})
 
     monkeypatch.setattr(Study, "update", with_other_coefficients)

@@ -25,8 +25,8 @@ from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import View
 
-TREATMENT_DESIGN: Final = "treatment-design"
-TREATMENT: Final = "treatment"
+TREATMENT_DESIGN: Final = "propensity-design"
+TREATMENT: Final = "propensity"
 _LEAST_DEVIANCE: Final = 1.0
 """Any row that the model puts into the wrong arm adds at least 2 log 2, or 1.39, to the deviance."""
 
