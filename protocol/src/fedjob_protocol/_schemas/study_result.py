@@ -228,6 +228,8 @@ class StudyResult(Answer):
     """The values of the outcome that count as the event."""
     other_levels: tuple[Line, ...] = ()
     """The values of the outcome that are not the event; for an ordinal model, all values in order."""
+    worded: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The variables whose files say no and yes for 0 and 1, in a model without a Table 1 that tells this."""
     flow: Flow
     regression: Regression | None = None
     baseline: TableOne | None = None

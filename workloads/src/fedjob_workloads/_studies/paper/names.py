@@ -48,7 +48,7 @@ class Names:
         self._sites = {site.client: site.name for site in named_sites}
         self._worded_columns = {
             described.column for described in characteristics if described.column and described.levels == ("no", "yes")
-        }
+        } | set(map(name_key, result.worded or ()))
         """The keys of the columns whose files say "no" and "yes" in place of 0 and 1."""
         self._counted_columns: set[str | None] = set()
         """The keys of the columns that Table 1 shows as counts, in a project, whose survey does not tell that."""
