@@ -95,3 +95,13 @@ def test_several_codes_are_one_cause_and_a_forgotten_one_draws_a_warning():
 def test_settings_without_a_valid_result_are_refused(settings, problem):
     with pytest.raises(ValueError, match=problem):
         StudyParameters(**{"formula": FORMULA, **CAUSES, **settings})
+
+
+def test_the_table_of_both_causes_says_where_an_effect_holds_and_omits_splines():
+    formula = f"{FORMULA} * factor(grade) + ns(age, knots = 50, Boundary.knots = c(25, 85)) + strata(.site)"
+    report = paper(competing_cohort(), formula, **CAUSES)
+    _, table = str(report).split("Cause-specific hazard ratios")
+    assert "arm, placebo vs drug, where grade is 1" in table
+    assert "grade, 2 vs 1, where arm is drug" in table
+    assert "function 1" not in table
+    assert "The competing event was death" in report.methods

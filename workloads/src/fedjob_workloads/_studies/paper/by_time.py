@@ -4,7 +4,7 @@ They hide what the survival curves hide. A group of a few rows has no figures, s
 group whose size Table 1 hides has no numbers at risk. A *level* is a value of ``by``, or ``None`` for all rows.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +13,7 @@ from fedjob_protocol._schemas.study_result import TableOne
 from fedjob_protocol._schemas.study_survival import Cause, HazardEffect, ProbabilityAt
 from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_protocol.wire import Answer
+from fedjob_workloads._studies.paper.caveats import conditions
 from fedjob_workloads._studies.paper.curves import ALL
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient
@@ -124,9 +125,16 @@ def hazard_fields(hazard: HazardEffect, words: Wording) -> dict[str, Any]:
 
 
 def hazard_title(hazard: HazardEffect, words: Wording) -> str:
-    """Return a coefficient with its comparison, such as "arm: drug vs placebo"."""
+    """Return a coefficient with its comparison, such as "arm, drug vs placebo, where age is 0"."""
     variables = " \N{MULTIPLICATION SIGN} ".join(words.names.title(part.variable) for part in hazard.parts)
-    return f"{variables}: {coefficient(hazard.parts, hazard.effect, words.names).contrast}"
+    term = coefficient(hazard.parts, hazard.effect, words.names)
+    condition = conditions(words).get(term.column or "")
+    return ", ".join(filter(None, (variables, term.contrast, condition)))
+
+
+def is_spline(hazard: HazardEffect) -> bool:
+    """Return whether a coefficient belongs to a spline. It means nothing alone, so tables leave it out."""
+    return any(part.basis for part in hazard.parts)
 
 
 def hazard_cells(hazard: HazardEffect, words: Wording) -> tuple[str, str]:
@@ -135,15 +143,18 @@ def hazard_cells(hazard: HazardEffect, words: Wording) -> tuple[str, str]:
     return effect_text(term, ratio="hazard ratio"), p_text(term.p)
 
 
-def missing_estimates(hazards: Iterable[HazardEffect], words: Wording) -> list[str]:
-    """Return a sentence for each reason why some coefficients have no estimate."""
+def missing_estimates(hazards: Sequence[HazardEffect], words: Wording) -> list[str]:
+    """Return a sentence for each reason why a table lacks some estimates."""
     reasons = dict.fromkeys(hazard.effect.reason for hazard in hazards)
-    return [f"Not estimable: {words.names.text(reason)}." for reason in reasons if reason]
+    sentences = [f"Not estimable: {words.names.text(reason)}." for reason in reasons if reason]
+    if any(map(is_spline, hazards)):
+        sentences.append("The estimates are adjusted for the formula's splines, which are not shown.")
+    return sentences
 
 
 def chi_squared_text(test: HypothesisTest) -> str:
     """Format a test within a sentence."""
-    return f"χ² = {test.statistic:.2f} on {test.degrees_of_freedom} df, {p_clause(test.p)}"
+    return f"χ²({test.degrees_of_freedom}) = {test.statistic:.2f}, {p_clause(test.p)}"
 
 
 def time_text(time: float) -> str:

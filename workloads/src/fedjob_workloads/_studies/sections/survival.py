@@ -89,6 +89,8 @@ class SurvivalSection(Section):
         if names := self._non_proportional_terms():
             problem = f"the hazards are not proportional for {shortened(names, 4)}"
             remedy = f"move a category whose effect you do not need into strata(), or {SEPARATE_PERIODS}"
+            if self.view.parameters.periods:
+                remedy = "this test is of the model without periods; a further model can divide another term"
             yield f"{problem}, so a hazard ratio is an average over time; {remedy}"
         if self._any_site_reports("seems-to-recur"):
             yield "events seem to recur, which the curves and the standard errors do not allow for; add cluster(id)"

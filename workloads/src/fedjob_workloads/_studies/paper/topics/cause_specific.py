@@ -13,6 +13,7 @@ from fedjob_workloads._studies.paper.by_time import (
     hazard_cells,
     hazard_fields,
     hazard_title,
+    is_spline,
     missing_estimates,
 )
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -51,6 +52,7 @@ def _write(words: Wording, _report: Paper) -> Passage | None:
     rows = (
         table_row(hazard_title(own, words), *hazard_cells(own, words), *hazard_cells(other, words))
         for own, other in zip(event.hazards, competing.hazards, strict=True)
+        if not is_spline(own)
     )
     legend = "Each cause has a Cox model with all terms, in which the other cause is censored."
     table = TextTable(
@@ -69,7 +71,7 @@ def _write(words: Wording, _report: Paper) -> Passage | None:
             "and its standard errors allow for the estimation of that curve."
         )
     caveat = _OF_INCIDENCE if is_fine_gray else _OF_HAZARDS
-    return Passage(records={_RATIOS: ratios}, exhibits=[table], methods=methods, caveats=[caveat])
+    return Passage(records={_RATIOS: ratios}, exhibits=[table] if table.rows else [], methods=methods, caveats=[caveat])
 
 
 TOPIC: Final = Topic(place=Place.TERMS, lists=(_RATIOS,), write=_write)

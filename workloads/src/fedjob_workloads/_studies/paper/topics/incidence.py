@@ -69,7 +69,8 @@ def _write(words: Wording, report: Paper) -> Passage | None:
             records[_TESTS].append(cause.gray.model_copy(update={"name": name}))
             compared = f"{cause_title(cause, words)}, by {words.names.noun(cause.gray.name)}"
             exhibits.append(Remark(text=f"Gray's test of {compared}: {chi_squared_text(cause.gray)}."))
-    methods = []
+    _, competing = risks.causes
+    methods = [f"The competing event was {cause_title(competing, words)}; times without either event were censored."]
     if records[_CURVES]:
         comparison = ", and compared by Gray's test" if records[_TESTS] else ""
         methods.append(f"Cumulative incidence was estimated by the {_METHOD} method{comparison}.")

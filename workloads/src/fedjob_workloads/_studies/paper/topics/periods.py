@@ -10,6 +10,7 @@ from fedjob_workloads._studies.paper.by_time import (
     hazard_cells,
     hazard_fields,
     hazard_title,
+    is_spline,
     missing_estimates,
     time_text,
 )
@@ -60,6 +61,7 @@ def _write(words: Wording, _report: Paper) -> Passage | None:
     rows = (
         table_row(hazard_title(hazard, words), _period(record), *hazard_cells(hazard, words))
         for hazard, record in zip(hazards, ratios, strict=True)
+        if not is_spline(hazard)
     )
     caveat = "A later period compares only those who have had no event until then."
     table = TextTable(

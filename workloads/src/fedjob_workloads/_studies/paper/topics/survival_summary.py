@@ -66,7 +66,7 @@ def _median(follow_up: MedianFollowUp, words: Wording) -> str:
     if follow_up.at_least is None:
         return "not reached, since too few observations were censored"
     assert words.formula.time is not None
-    unit = words.names.unit(label((words.formula.time,))) or f"({words.time})"
+    unit = words.names.unit(label((words.formula.time,))) or f"(in the unit of {words.time})"
     at_least = short_text(follow_up.at_least)
     if follow_up.at_most is None:
         return f"at least {at_least} {unit}"
