@@ -45,7 +45,9 @@ def test_a_drafted_study_has_the_digest_of_listen_and_reaches_every_site(heart, 
     assert b"weight" in seen
     assert MARKER.encode() not in seen
     assert b"patient_id" not in seen
-    assert "ask for a job with --label" in agent.command("predict", "study", agent.file, check=False).stderr
+    at_site = agent.command("predict", "study", agent.file).stdout
+    assert at_site == heart.command("predict", "first", "--inputs", agent.file, "-o", "csv").stdout
+    assert pd.read_csv(io.StringIO(at_site)).prediction.notna().all()
 
 
 def test_parallel_jobs_survive_the_crash_of_one_member_and_write_whole_lines(heart, tmp_path):

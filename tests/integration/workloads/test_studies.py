@@ -74,9 +74,8 @@ def test_masks_change_nothing_with_an_empty_site_a_tiny_one_and_rare_or_single_l
     assert (watched.count("warning: north: no complete row"), watched.count("95 % CI")) == (1, 1)
     assert "/1000" not in watched + invoke("describe", str(runs[1].dir), cwd=tmp_path).stdout
     assert "model pull" not in runs[1].describe().remedy
-    for use in (runs[1].model, runs[1].predict):
-        with pytest.raises(fedjob.UsageError, match="estimates a formula"):
-            use()
+    with pytest.raises(fedjob.UsageError, match="estimates a formula"):
+        runs[1].model()
 
 
 @pytest.mark.slow
