@@ -46,7 +46,8 @@ def test_a_drafted_study_has_the_digest_of_listen_and_reaches_every_site(heart, 
     assert MARKER.encode() not in seen
     assert b"patient_id" not in seen
     at_site = agent.command("predict", "study", agent.file).stdout
-    assert at_site == heart.command("predict", "first", "--inputs", agent.file, "-o", "csv").stdout
+    pd.read_csv(agent.file).assign(**{".site": [*heart.agents][-1]}).to_csv(tmp_path / "new.csv", index=False)
+    assert at_site == heart.command("predict", "first", "--inputs", tmp_path / "new.csv", "-o", "csv").stdout
     assert pd.read_csv(io.StringIO(at_site)).prediction.notna().all()
 
 

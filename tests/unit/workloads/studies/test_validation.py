@@ -53,6 +53,9 @@ def test_a_published_model_is_validated_and_drawn_without_small_counts():
     for point in report.risk_groups:
         assert 5 <= round(point["rows"] * point["observed"]) <= point["rows"] - 5
     assert "calibration" in report.figures
+    notes = " ".join(report.to_dict()["notes"])
+    assert "stage=final; check their spelling" in notes
+    assert "stage=early, so each is a reference" in notes
     assert "AUC, approximate" in str(report)
     assert "coefficients unchanged" in report.methods
 

@@ -54,7 +54,7 @@ class Assessment:
     """The model that scores the rows of each client that takes part."""
     horizon: float | None
     has_groups: bool
-    """True if outcomes by risk are sent, which needs all sites' consent to quantiles."""
+    """True if outcomes by risk are sent, which needs all sites' consent."""
 
     def memory(self, stage: str) -> Memory:
         """Return the memory of one of the tasks."""
@@ -154,6 +154,8 @@ class Assessment:
     def _blocks(self, frame: Frame, predictors: Floats, seen: Observed) -> Any:
         if not frame.consent.quantiles:
             raise DisclosureError("outcomes by predicted risk need statistics.allowQuantiles")
+        if limits.project_forbids_groups(frame.consent.clearance):
+            raise DisclosureError("in a project, outcomes by predicted risk need an exception")
         return limits.blocks(frame, predictors, limits.outcome_cells(self.view.outcome, seen))
 
     def _sums(self, frame: Frame) -> Memory:

@@ -14,6 +14,7 @@ import numpy as np
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_of
 from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._tables.clearance import Clearance
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.prediction.concordance import ranks
@@ -29,6 +30,11 @@ def least_patients(frame: Frame) -> int:
     """Return the fewest patients that a sum of this site may describe."""
     consent = frame.consent
     return max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
+
+
+def project_forbids_groups(clearance: Clearance | None) -> bool:
+    """Return whether a project rules out outcomes by risk, since the groups of two models differ by single patients."""
+    return clearance is not None and not clearance.is_exception
 
 
 def is_concentrated(frame: Frame, model: str, predictors: Floats) -> bool:

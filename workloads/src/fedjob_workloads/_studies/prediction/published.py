@@ -38,6 +38,7 @@ def published_model(view: View) -> RiskModel:
         columns_by_term.setdefault(column.term, []).append(column)
     terms = [_TermNames(columns, view.worded) for columns in columns_by_term.values()]
 
+    absent = []
     for name, coefficient in sorted(stated.coefficients.items()):
         matches = [(term, choice) for term in terms if (choice := term.choice(name)) is not None]
         # In "stage=II:age", the term stage alone finds a level too, which no site has.
@@ -49,13 +50,20 @@ def published_model(view: View) -> RiskModel:
         if choice in term.coefficients:
             raise FormulaError(f"the coefficient {name!r} is given twice, in different spellings; remove one")
         term.coefficients[choice] = coefficient
+        if coefficient and choice not in term.columns:
+            absent.append(name)
 
     if not design.has_intercept:
         terms[0].coefficients.setdefault((), 0.0)
     summands = dict(summand for term in terms for summand in term.summands())
     survivals = stated.survival_by_time(view.parameters.times)
     by_time: dict[float | None, float] = {time: math.log(-math.log(survival)) for time, survival in survivals.items()}
-    return RiskModel(Design(tuple(summands), design.offsets), tuple(summands.values()), by_time)
+    notes = []
+    if absent:
+        notes.append(f"no row has the level of the given coefficients {shortened(absent, 5)}; check their spelling")
+    if references := [name for term in terms for name in term.implied_references()]:
+        notes.append(f"the given model has no coefficient for {shortened(references, 10)}, so each is a reference")
+    return RiskModel(Design(tuple(summands), design.offsets), tuple(summands.values()), by_time, tuple(notes))
 
 
 def _check_outcome(source: EarlierModel, outcome: Outcome) -> None:
@@ -71,7 +79,7 @@ class _TermNames:
 
     def __init__(self, columns: Sequence[Column], worded: set[str]) -> None:
         self._first = columns[0].factors
-        self._is_worded = [factor.variable.key in worded for factor in self._first]
+        self._is_worded = [each.variable.key in worded and _has_only_answers(each) for each in self._first]
         by_variable = zip(*(column.factors for column in columns), strict=True)
         self._options = list(map(_options, by_variable, self._is_worded))
         self.columns = {
@@ -110,6 +118,11 @@ class _TermNames:
             remedy = "add it, as 0 for a reference level, or change the formula or the subset"
             raise FormulaError(f"the model to validate has no coefficient for {shortened(lacking, 5)}; {remedy}")
 
+    def implied_references(self) -> Iterator[str]:
+        """Yield the level of a main effect that counts as the reference only because it has no coefficient."""
+        if self._is_worded == [False] and (key := self._reference(0)) is not None:
+            yield self.columns[key,].name
+
     def _reference(self, position: int) -> str | None:
         options = self._options[position]
         unnamed = options.keys() - {choice[position] for choice in self.coefficients}
@@ -118,6 +131,10 @@ class _TermNames:
         (key,) = unnamed
         states_reference = 0 in self.coefficients.values() and not self._is_worded[position]
         return key if options[key].levels and not states_reference else None
+
+
+def _has_only_answers(factor: Factor) -> bool:
+    return set(map(value_key, factor.levels)) <= {NO, YES}
 
 
 def _options(factors: Sequence[Factor], is_worded: bool) -> Mapping[str, Factor]:  # noqa: FBT001 - for map

@@ -35,6 +35,7 @@ class RiskModel:
     coefficients: tuple[float, ...]
     log_baselines: Mapping[float | None, float] = field(default_factory=dict)
     """For a Cox model, by horizon: the logarithm of the cumulative hazard at a linear predictor of 0."""
+    notes: tuple[str, ...] = ()
 
     def predictors(self, frame: Frame, horizon: float | None) -> Floats:
         """Return each row's linear predictor, with its offset and baseline."""

@@ -18,6 +18,7 @@ from fedjob_protocol._schemas.study_validation import EXTERNAL, LEAVE_SITE_OUT, 
 from fedjob_protocol.algorithms import AlgorithmError, Sum
 from fedjob_workloads._studies.prediction.assessment import Assessment, Summation
 from fedjob_workloads._studies.prediction.equation import equation_of
+from fedjob_workloads._studies.prediction.limits import project_forbids_groups
 from fedjob_workloads._studies.prediction.measures import performance
 from fedjob_workloads._studies.prediction.published import published_model
 from fedjob_workloads._studies.prediction.risk_model import RiskModel, fitted_model
@@ -71,8 +72,10 @@ class ValidationSection(Section):
     def notes(self) -> Iterator[str]:
         if self._method is None:
             return
-        if not self.view.has_quantiles:
-            yield "the validation has no calibration plot and no AUC across sites, which need statistics.allowQuantiles"
+        if self._method == EXTERNAL:
+            yield from published_model(self.view).notes
+        if self._needed_for_groups:
+            yield f"the validation has no calibration plot and no AUC across sites, which need {self._needed_for_groups}"
         has_small_site = any(assessment.memory("checks")["small"] for _, assessment in self._assessments)
         if self._method == LEAVE_SITE_OUT and has_small_site:
             yield "the validation lacks figures by site, since some site has few patients with or without the event"
@@ -81,6 +84,13 @@ class ValidationSection(Section):
     def _method(self) -> str | None:
         validation = self.view.parameters.validation
         return validation.method if validation else None
+
+    @property
+    def _needed_for_groups(self) -> str | None:
+        """The consent that is lacking for outcomes by risk."""
+        if not self.view.has_quantiles:
+            return "statistics.allowQuantiles"
+        return "exception= in a project" if project_forbids_groups(self.view.clearance) else None
 
     @property
     def _can_begin(self) -> bool:
@@ -150,7 +160,7 @@ class ValidationSection(Section):
         for number, horizon in enumerate(self._horizons):
             name = f"validation-{number}"
             # The groups of two times would differ by single patients, so only the last time has them.
-            has_groups = view.has_quantiles and horizon == self._horizons[-1]
+            has_groups = not self._needed_for_groups and horizon == self._horizons[-1]
             overall = Assessment(view=view, name=name, models=models, horizon=horizon, has_groups=has_groups)
             assessments.append((None, overall))
             if overall.obstacle or overall.memory("checks").get("small", 1):

@@ -35,7 +35,7 @@ class ValidationMeasure(Answer):
     standard_error: float | None
     """Its standard error, which takes the model as given."""
     low: float | None
-    """The lower limit of the 95% confidence interval."""
+    """The lower limit of the 95 % confidence interval."""
     high: float | None
     """The upper limit."""
     is_exact: bool
@@ -86,7 +86,9 @@ _LEGENDS: Final = {
     EXTERNAL: "With a perfect calibration, the intercept is 0, and the slope is 1.",
     LEAVE_SITE_OUT: "The intervals do not allow for differences between the sites.",
 }
-_REFITTED: Final = "These coefficients were fitted to the sites' rows. They are not those of the validated model."
+_REFITTED: Final = (
+    "The estimated coefficients were fitted to the sites' rows. They are not those of the validated model."
+)
 _HIDDEN: Final = "its figures would reveal a small count"
 
 
@@ -197,8 +199,8 @@ def _at_time(time: float | None, words: Wording) -> str:
 def _overall_table(result: Performance, caption: str, legend: str, words: Wording) -> TextTable:
     reasons = [f"{_title(measure, words)}: {measure.reason}." for measure in result.measures if measure.reason]
     return TextTable(
-        caption=f"{caption}.",
-        columns=("Measure", "Estimate (95% CI)"),
+        caption=caption,
+        columns=("Measure", "Estimate (95 % CI)"),
         rows=tuple(table_row(_title(measure, words), _cell(measure, words, 3)) for measure in result.measures),
         legend=" ".join([legend, *reasons]),
         is_printed=True,
@@ -214,10 +216,10 @@ def _site_table(results: Sequence[Performance], words: Wording) -> TextTable:
         cells: dict[str, str] = {measure.name: _cell(measure, words, 2) for measure in result.measures}
         rows.append(table_row(words.names.site(result.client), *(cells.get(name, "") for name in names)))
     return TextTable(
-        caption=f"Performance at each site of the model without it{_at_time(results[0].time, words)}.",
+        caption=f"Performance at each site of the model without it{_at_time(results[0].time, words)}",
         columns=("Site", *(_TITLES[name] for name in names)),
         rows=tuple(rows),
-        legend="Estimates with 95% confidence intervals.",
+        legend="Estimates with 95 % confidence intervals.",
         is_printed=True,
     )
 
@@ -227,7 +229,7 @@ def _plot(points: Sequence[CalibrationPoint], words: Wording) -> Chart:
     at_time = _at_time(points[0].time, words)
     return Chart(
         name="calibration",
-        caption=f"Calibration{at_time} in {len(points)} groups of predictions, with 95% confidence intervals.",
+        caption=f"Calibration{at_time} in {len(points)} groups of predictions, with 95 % confidence intervals.",
         x_label=f"Predicted {_quantity(words)}",
         y_label=f"Observed {_quantity(words)}",
         series=(Series(points=tuple(drawn), shape="Points"),),
@@ -241,7 +243,7 @@ def _given_model(words: Wording) -> TextTable:
     rows = [table_row(name, short_text(value)) for name, value in sorted(stated.coefficients.items())]
     for time, survival in stated.survival_by_time(words.settings.times).items():
         rows.append(table_row(f"Baseline survival{_at_time(time, words)}", short_text(survival)))
-    return TextTable(caption="The validated model.", columns=("Term", "Given value"), rows=tuple(rows))
+    return TextTable(caption="The validated model", columns=("Term", "Given value"), rows=tuple(rows))
 
 
 def _sentences(records: Sequence[ValidationMeasure], words: Wording, *, has_plot: bool) -> Iterator[str]:
