@@ -3,9 +3,16 @@ from unittest import mock
 
 import pytest
 
+from tests.integration.disclosure.protection import Protection
+
 
 @pytest.fixture(autouse=True)
 def _own_environment():
     """A client puts its identity into the environment."""
     with mock.patch.dict(os.environ):
         yield
+
+
+@pytest.fixture(params=["on", "off"])
+def protection(request, monkeypatch):
+    return Protection(request.param == "on", monkeypatch)

@@ -1,6 +1,5 @@
 """Known ways to single out a patient. Each fails against the rules, and succeeds once one protection is turned off."""
 
-from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -8,51 +7,14 @@ from scipy.optimize import brentq
 from scipy.special import expit
 
 from fedjob_client._cohort import analyses
-from fedjob_client._program.project import screening
 from fedjob_client._tables.pooled import by_site
 from fedjob_client._tables.pooled.counting import PooledCount
-from fedjob_client._tables.pooled.judge import judge
-from fedjob_client._tables.pooled.ledger import Ledger
 from fedjob_client._tables.pooled.trial import Trial
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_protocol._numerics.sums import from_fixed
-from fedjob_workloads._studies.site.project.analysis import StudyAnalysis
 from tests.integration.disclosure.patients import patients, with_women
+from tests.integration.disclosure.protection import MARKER, VICTIM
 from tests.support.disclosure.project import LocalProject
-from tests.support.disclosure.search import HUB, Leak, leaks
-
-VICTIM = 2
-"""The first woman of the site east."""
-MARKER = patients().marker[VICTIM]
-
-
-class Protection:
-    def __init__(self, is_on, monkeypatch):
-        self.is_on = is_on
-        self._monkeypatch = monkeypatch
-
-    def if_off(self, owner, name, replacement):
-        if not self.is_on:
-            self._monkeypatch.setattr(owner, name, replacement)
-
-    def is_the_history(self):
-        self.if_off(screening, "judge", lambda _, *arguments: judge(Ledger(), *arguments))
-
-    def is_in_the_submission(self, **otherwise):
-        submission = StudyAnalysis.submission
-        self.if_off(StudyAnalysis, "submission", lambda *arguments: replace(submission(*arguments), **otherwise))
-
-    def check(self, project, observer=HUB):
-        found = leaks(project, "marker")
-        if self.is_on:
-            assert found == []
-        else:
-            assert found[:1] == [Leak(observer, {MARKER})]
-
-
-@pytest.fixture(params=["on", "off"])
-def protection(request, monkeypatch):
-    return Protection(request.param == "on", monkeypatch)
 
 
 def information_in_units(analysis):

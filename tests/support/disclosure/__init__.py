@@ -2,5 +2,5 @@
 
 Start with `project`, which runs the sites' real code in one process and records every sum. `weights` finds out how each
 patient enters these sums, and `search` combines them. Neither reads the rules or their ledger. To test a new method of
-studies, add its formula to the sequences in ``tests/integration/disclosure/test_sequences.py``.
+studies, add its settings to ``METHODS`` in ``tests/integration/disclosure/test_plans.py``.
 """

@@ -29,7 +29,6 @@ from fedjob_protocol._schemas.study_parameters import (
     Selection,
     StudyParameters,
 )
-from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent import rules, wording
@@ -191,8 +190,8 @@ def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
         yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
     if is_masked and (setting := rules.omitting_sites(study)):
         yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
-    if study.validation and study.validation.method == EXTERNAL:
-        yield "Two validations with nearly equal coefficients can show the outcome of a patient whose group changes."
+    if study.validation:
+        yield "The groups of risk in two similar validations can differ by one patient, and show that outcome."
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:

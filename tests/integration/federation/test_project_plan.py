@@ -1,0 +1,90 @@
+"""Chapters 12 and 13 of Hernán and Robins, *Causal Inference: What If*, as one plan in a project of three sites."""
+
+import os
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+from fedjob import JobFailedError, WaitTimeoutError
+from tests.support.federations import at_each
+from tests.support.projects import served_project
+from tests.support.waiting import wait_until
+
+FOLDER = os.environ.get("FEDJOB_TEST_CAUSAL")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not FOLDER, reason="set FEDJOB_TEST_CAUSAL to the folder of nhefs.csv"),
+]
+
+LABELS = {
+    "wt82_71": "Weight gain",
+    "qsmk": "Quit smoking",
+    "sex": "Sex",
+    "race": "Race",
+    "age": "Age",
+    "education": "Education",
+    "smokeintensity": "Cigarettes a day",
+    "smokeyrs": "Years of smoking",
+    "exercise": "Exercise",
+    "active": "Daily activity",
+    "wt71": "Weight in 1971",
+}
+CONFOUNDERS = (
+    "sex + race + age + I(age^2) + factor(education) + smokeintensity + I(smokeintensity^2) + smokeyrs + "
+    "I(smokeyrs^2) + factor(exercise) + factor(active) + wt71 + I(wt71^2)"
+)
+
+
+def plan(confounders):
+    return {
+        "formula": "wt82_71 ~ qsmk",
+        "by": "qsmk",
+        "describe": [*LABELS][2:],
+        "labels": LABELS | {"qsmk=0": "Continued", "qsmk=1": "Quit", "sex=0": "Men", "sex=1": "Women"},
+        "units": {"wt82_71": "kg", "wt71": "kg", "age": "years"},
+        "models": {
+            "weighted": {"propensity": f"qsmk ~ {confounders}"},
+            "standardised": {"formula": f"wt82_71 ~ qsmk + {confounders} + qsmk:smokeintensity", "effect": "qsmk"},
+        },
+    }
+
+
+def difference(report, model):
+    (effect,) = (effect for effect in report.models[model].effects if effect["measure"] == "difference")
+    return effect["estimate"], effect["standardError"]
+
+
+def test_quitting_adds_3_44_kg_by_weighting_and_3_52_kg_by_standardisation(tmp_path):
+    files = {}
+    for site, rows in pd.read_csv(Path(FOLDER, "nhefs.csv")).groupby("site"):
+        files[site] = tmp_path / site / "patients.csv"
+        files[site].parent.mkdir()
+        rows.drop(columns="site").to_csv(files[site], index=False)
+    proposal = {"name": "quitting", "purpose": "Weight gain after quitting smoking", "columns": [*LABELS]}
+    with served_project(tmp_path, files, **proposal) as team:
+        project = team.project()
+        # The sites have 2, 1 and 4 patients with education 4 and activity 2, so the last could read sums of three.
+        with pytest.raises(JobFailedError, match=r"'weighted'.*factor\(education\) with factor\(active\)"):
+            project.fit(**plan(CONFOUNDERS))
+
+        merged = project.fit(**plan(CONFOUNDERS.replace("factor(active)", "I(active > 0)")))
+        print("with two levels of activity:", difference(merged, "weighted"), difference(merged, "standardised"))
+        assert not merged.project["is_exception"]
+
+        with pytest.raises(WaitTimeoutError):
+            project.fit(**plan(CONFOUNDERS), exception="the published model", timeout=0.1)
+        wait_until(lambda: set(team.heart.verdicts("quitting-3").values()) == {"AwaitingApproval"}, "the question")
+        screen = team.agents["west"].command("show", "quitting-3").stdout
+        at_each(team.agents.values(), "approve", "quitting-3")
+        report = project.report(3)
+        listing = team.agents["west"].command("jobs", "quitting").stdout
+
+    report.save(tmp_path / "nhefs.html")
+    print(screen, listing, report, sep="\n")
+    assert difference(report, "weighted") == pytest.approx((3.44053543, 0.487072607), abs=1e-6)
+    assert difference(report, "standardised") == pytest.approx((3.5173742, 0.44028156), abs=1e-6)
+    assert report.flow["analysed"] == 1566
+    for words in ("model 'weighted'", "model 'standardised'", "for balance", "with factor(active)"):
+        assert words in " ".join(screen.split())
+    assert "{" not in screen + listing
