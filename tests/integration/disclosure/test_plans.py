@@ -62,11 +62,13 @@ def test_no_combination_of_a_methods_totals_shows_fewer_than_five_patients(tmp_p
     assert leaks(project, "marker") == []
 
 
+@pytest.mark.slow
 def test_two_models_of_a_plan_leave_one_patient(tmp_path, protection):
     protection.is_in_the_submission(further=())
     table = patients()
     table.loc[VICTIM, "age"] = 51
     project = LocalProject(tmp_path, table)
+    project.fit("marker ~ 1")
     analysis = project.ask("marker ~ I(age > 50)", models={"older": "marker ~ I(age > 51)"})
     protection.check(project)
     if protection.is_on:
@@ -85,6 +87,7 @@ def test_the_errors_of_a_weighted_fit_show_the_only_treated_smoker(tmp_path, pro
     table = patients()
     table["smokes"] = ((table.sex == "male") & (table.index < 42) | (table.index == VICTIM)) * 1
     project = LocalProject(tmp_path, table)
+    project.fit("marker ~ 1")
     project.ask("marker ~ sex", propensity="sex ~ smokes + age", estimand="ATO")
     protection.check(project)
 
@@ -96,6 +99,7 @@ def test_weights_from_two_factors_show_a_cell_of_three(tmp_path, protection):
     cell = np.where(table.sex == "male", table.index // 6 % 4, table.index // 6 % 3)
     cell[VICTIM] = 3
     project = LocalProject(tmp_path, table.assign(aspirin=cell % 2, statin=cell // 2))
+    project.fit("marker ~ 1")
     project.ask("marker ~ sex", propensity="sex ~ aspirin + statin", estimand="ATO")
     protection.check(project)
 
@@ -135,7 +139,8 @@ def test_refusals_name_the_model_and_a_way_on(tmp_path):
         ({"formula": "ill ~ age", "validation": published}, "stated coefficients"),
         ({"formula": "marker ~ ill + I(age > 50 + 25 * ill)", "effect": "ill"}, "write it as an interaction"),
         ({"by": "pulse == 71.3"}, "use a threshold"),
-        ({"propensity": "ward ~ exp(pulse)"}, "avoid terms that are steep"),
+        ({"propensity": "ward ~ exp(pulse)"}, "huge values"),
+        ({"propensity": "ward ~ I(1 / (pulse - 71.35))"}, "have a pole"),
         ({"subset": ".site != 'east'"}, "needs allowSiteEstimates"),
         ({"formula": WITHIN_SITES, "effect": "ward", "periods": [300, 330]}, "wider periods"),
     ]:

@@ -1,6 +1,5 @@
 """Known ways to single out a patient. Each fails against the rules, and succeeds once one protection is turned off."""
 
-
 import numpy as np
 import pytest
 from scipy.optimize import brentq

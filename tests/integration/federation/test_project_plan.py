@@ -64,7 +64,8 @@ def test_quitting_adds_3_44_kg_by_weighting_and_3_52_kg_by_standardisation(tmp_p
     proposal = {"name": "quitting", "purpose": "Weight gain after quitting smoking", "columns": [*LABELS]}
     with served_project(tmp_path, files, **proposal) as team:
         project = team.project()
-        # The sites have 2, 1 and 4 patients with education 4 and activity 2, so the last could read sums of three.
+        # Of the inactive patients, the sites have 2, 1 and 4 with education 4, and 7, 1 and 3 with exercise 0.
+        # So one site could read the propensity model's sums of three patients, and another those of four.
         with pytest.raises(JobFailedError, match=r"'weighted'.*factor\(education\) with factor\(active\)"):
             project.fit(**plan(CONFOUNDERS))
 

@@ -29,6 +29,7 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import is_secure
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import spellings
+from fedjob_protocol._federation.requested_analysis import MAX_ROUNDS
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_parameters import StudyParameters
@@ -45,6 +46,8 @@ def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDr
     """Draft the study; raise `FedjobError` if the sites would not run it."""
     request, group = with_sites(request, source)
     document, formula_notes, _ = formula_document(request, group.size)
+    if source.project:
+        document["spec"]["rounds"] = min(document["spec"]["rounds"], MAX_ROUNDS)
     notes = [*group.notes, *formula_notes]
     job = check_document(document)
     study = StudyParameters.model_validate(job.spec.strategy.parameters)

@@ -105,6 +105,8 @@ class PooledCount:
         if counts:
             counts["no cover"] = not gives_cover
             counts["not computed"] = not self._rows.can_compute(self._all_columns)
+            for count in self._fits if self.submission.further else ():
+                counts[count, "not computed"] = not self._rows.can_compute(columns_of(count.fit.required))
         return counts
 
     @property
@@ -113,7 +115,8 @@ class PooledCount:
 
     def _subtract_own(self, totals: Counts) -> Dialogue[None]:
         if totals.get("not computed"):
-            raise RuleError(refusals.NOT_COMPUTED)
+            names = (count.fit.name for count in self._fits if totals.get((count, "not computed")))
+            raise RuleError(refusals.in_model(next(names, ""), refusals.NOT_COMPUTED))
         self._lacks_cover = bool(totals.get("no cover"))
         # Before any flag, since even a site's objection could describe these few.
         self._leave_out([count for count in self._fits if count.has_few_in_all(totals)])
