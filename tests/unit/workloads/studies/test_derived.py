@@ -127,3 +127,42 @@ def test_the_report_uses_and_defines_the_names():
     report = paper(trial(), "ill ~ Older + Given", derived=derived, by="Older")
     assert [row["term"] for row in report.coefficients][1:] == ["Older=TRUE", "Given=drug"]
     assert "age >= 50" in report.methods
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("treated", ['arm == "drug"', 'ifelse(arm == "drug", 1, 0)', 'ifelse(arm == "drug", "b", "a")'])
+@pytest.mark.parametrize(
+    ("formula", "settings", "records"),
+    [
+        ("ill ~ treated * older + age", {"effect": "treated"}, ("effects", "means", "subgroups")),
+        ("pressure ~ treated", {"propensity": "treated ~ older + crp"}, ("effects", "coefficients")),
+        ("Surv(left, event) ~ treated", {"by": "treated", "positive": 1, "competing": 2, "times": 200}, ("incidence",)),
+    ],
+)
+def test_each_method_takes_derived_columns_like_stored_ones(treated, formula, settings, records):
+    table = cohort()
+    derived = {"treated": treated, "older": "age >= 50", "event": "died * (1 + ill)"}
+    stored = table.assign(
+        treated=(table.arm == "drug") * 1, older=(table.age >= 50) * 1, event=table.died * (1 + table.ill)
+    )
+    reports = paper(table, formula, derived=derived, **settings), paper(stored, formula, **settings)
+    for name in records:
+        ours, plain = ([row["low"] for row in getattr(report, name)] for report in reports)
+        assert plain
+        assert ours == pytest.approx(plain)
+
+
+def test_the_comparison_of_sites_sees_through_a_name():
+    table = trial(rows=450, sites=3)
+    table.loc[table.centre == 2, "years"] *= 365
+    derived = {"long": "years > 1", "late": 'stage == "ltae"'}
+    warnings = paper(table, "ill ~ arm", derived=derived, subset="long", describe="late").warnings
+    assert any("years" in line and "site-2" in line for line in warnings)
+    assert any("ltae" in line for line in warnings)
+
+
+def test_a_choice_of_sites_needs_the_consent_to_estimates_by_site():
+    table, subset = trial(rows=300, sites=3), '.site != "site-1"'
+    assert studied(table, "ill ~ arm", {"allowSiteEstimates": True}, subset=subset).flow.analysed == 200
+    with pytest.raises(DisclosureError, match="allowSiteEstimates"):
+        studied(table, "ill ~ arm", {"allowSiteEstimates": False}, subset=subset)

@@ -10,7 +10,7 @@ from tests.unit.workloads.studies.trials import effects, studied, trial, uneven_
 
 
 def overdispersed(table):
-    return table.assign(visits=table.visits * np.random.default_rng(0).integers(0, 6, len(table)))
+    return table.assign(visits=table.visits * np.random.default_rng(7).integers(0, 6, len(table)))
 
 
 def figures(effect):

@@ -65,7 +65,7 @@ class _Operand(NamedTuple):
 
     @property
     def numbers(self) -> Floats:
-        if functions.unwrapped(self.node).is_call(*functions.FACTORS, "cut", "relevel"):
+        if functions.has_levels(self.node) and not functions.is_logical(self.node):
             raise FormulaError(f"{self.node.text} is a factor where numbers are needed; use the column itself")
         return self.values.numbers(self.node)
 
