@@ -133,7 +133,7 @@ def test_a_subgroup_of_one_patient_or_none_is_left_out_alike_and_the_plan_goes_o
 
 
 def test_refusals_name_the_model_and_a_way_on(tmp_path):
-    project = LocalProject(tmp_path, with_women(followed(144), east=1))
+    project = LocalProject(tmp_path, with_women(followed(144), east=1), statistics={"allowSiteEstimates": False})
     published = {"coefficients": {"(Intercept)": 0, "age": 0.01}}
     for model, words in [
         ({"formula": "ill ~ age", "validation": published}, "stated coefficients"),
@@ -145,6 +145,7 @@ def test_refusals_name_the_model_and_a_way_on(tmp_path):
         ({"formula": WITHIN_SITES, "effect": "ward", "periods": [300, 330]}, "wider periods"),
     ]:
         refusal = project.ask("marker ~ ward", models={"first": "marker ~ age", "second": model}).refusal
+        assert refusal, model
         assert refusal.startswith("model 'second': ")
         assert words in refusal
     refusal = project.ask("marker ~ sex", models={"times": WITHIN_SITES}).refusal
