@@ -1,5 +1,8 @@
 """Predictions and validations, compared with R on the pooled rows."""
 
+import os
+from pathlib import Path
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -69,6 +72,11 @@ def test_predictions_equal_those_of_r(tables, tmp_path):
         (f"ill ~ {TERMS}", {}, "predict(glm(f, binomial, d, control = exact), new, 'response')"),
         ("ill ~ arm * older", {"derived": {"older": "age >= 50"}}, "predict(glm(f, binomial, d), new, 'response')"),
         (counts, {"model": "poisson"}, "predict(glm(f, poisson, d, control = exact), new, 'response')"),
+        (
+            "I(visits * grade^2) ~ age + offset(log(years))",
+            {"model": "negbin"},
+            "predict(MASS::glm.nb(f, d, control = exact), new, 'response')",
+        ),
         (times, {"times": [300]}, "risk(coxph(f, d), new, 300)"),
         (
             "Surv(came, left, died) ~ age + offset(log(years))",
@@ -150,3 +158,19 @@ def test_the_coefficients_that_r_prints_are_validated_in_the_german_breast_cance
     coefficients, survival, expected = run_r(code, tmp_path)
     published = {"coefficients": coefficients, "survival": survival}
     assert_equal(measures(paper(pd.read_csv(tmp_path / "g.csv"), formula, times=5, validation=published)), expected)
+
+
+def test_the_sites_of_nhefs_are_left_out_as_in_r(tmp_path):
+    folder = os.environ.get("FEDJOB_TEST_CAUSAL") or pytest.skip("needs the public tables in FEDJOB_TEST_CAUSAL")
+    table = pd.read_csv(Path(folder, "nhefs.csv")).rename(columns={"site": "centre"})
+    for name in ("d.csv", "new.csv"):
+        table.to_csv(tmp_path / name, index=False)
+    formula = "death ~ age + sex + race + smokeintensity + wt71"
+    code = f"""{SETUP}
+    lapply(split(d, d$centre), function(s) {{
+      s$y <- s$death; s$lp <- predict(glm({formula}, binomial, d[d$centre != s$centre[1], ], control = exact), s)
+      of_risks(s) }})"""
+    report = paper(table, formula, validation="leave-site-out")
+    for site, expected in run_r(code, tmp_path).items():
+        assert_equal(measures(report, site), expected)
+    assert measures(report, "north")["observedOverExpected"]["estimate"] == pytest.approx(1.33988374)

@@ -98,6 +98,8 @@ def _baseline_fields(view: View, fit: Memory) -> dict[str, Any]:
     hazard = baseline_hazard(view, fit)
     assert hazard is not None
     times = np.unique(view.parameters.times)
+    centre = round(hazard.centre)  # its exact value would give the columns' means, and so counts that Table 1 hides
+    hazard = hazard._replace(rises=hazard.rises * math.exp(centre - hazard.centre), centre=centre)
     by_stratum = []
     for stratum in range(_stratum_count(view)):
         has_events = stratum in hazard.timeline.strata

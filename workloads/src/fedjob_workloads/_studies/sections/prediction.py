@@ -75,7 +75,7 @@ class ValidationSection(Section):
         if self._method == EXTERNAL:
             yield from published_model(self.view).notes
         if self._needed_for_groups:
-            yield f"the validation has no calibration plot and no AUC across sites, which need {self._needed_for_groups}"
+            yield f"the validation has no calibration plot or AUC across sites, which need {self._needed_for_groups}"
         has_small_site = any(assessment.memory("checks")["small"] for _, assessment in self._assessments)
         if self._method == LEAVE_SITE_OUT and has_small_site:
             yield "the validation lacks figures by site, since some site has few patients with or without the event"
