@@ -21,7 +21,7 @@ def as_plain_text(report: Report, further_notes: Sequence[str] = ()) -> str:
     lines += estimate_lines(report)
     lines += result_lines(report.results or ())
     lines += [f"{name}: {value:.4g}" for name, value in report.metrics.overall.items()]
-    caveats = [caveat for caveat in report.caveats if caveat != CRUDE_LEGEND]  # this text has no crude estimates
+    caveats = [caveat for caveat in report.caveats if CRUDE_LEGEND not in caveat]  # this text has no crude estimates
     lines += [f"note: {note}" for note in (*caveats, *report.notes, *further_notes)]
     lines += [f"warning: {warning}" for warning in report.warnings]
     return "\n".join(map(printable, lines))

@@ -104,6 +104,12 @@ def test_codes_and_times_are_explained_without_labels(table):
     assert {"treated = 0", "Time (years)"} < set(texts(report.figures["survival"]))
 
 
+def test_a_code_that_enters_as_a_number_is_compared_by_its_own_values(table):
+    coded = table.assign(code=table.treated + 1)
+    report = paper(coded, "pressure ~ code + grade", by="code", models={"levels": "pressure ~ factor(grade)"})
+    assert {"code, 2 vs 1", "grade, per unit"} < set(texts(report.figures["forest"]))
+
+
 def test_a_label_finds_expressions_and_values_with_an_equals_sign():
     labels = Labels({"status==2": "Death", "band=>=65": "Old", "band=x": "X", "age": "Age"}, {"band=>=65": "a"})
     assert [labels.noun("status == 2"), labels.value("Band", ">=65")] == ["Death", "Old"]
@@ -135,6 +141,7 @@ def shown(report):
     }
 
 
+@pytest.mark.slow
 def test_no_difference_from_the_main_model_is_small(table):
     is_ill = table.ill == 1
     is_drug = table.arm == "drug"
@@ -151,6 +158,7 @@ def test_no_difference_from_the_main_model_is_small(table):
     assert all(line["estimate"] for line in report.overview)
 
 
+@pytest.mark.slow
 def test_subgroups_do_not_add_up_to_nearly_all_rows(table):
     table = table.assign(ward=np.where(table.index < 2, 3, table.index // 2 % 2), late=(table.index >= 199) * 1)
     subsets = ["ward == 0", "ward == 1"]

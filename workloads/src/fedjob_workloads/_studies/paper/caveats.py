@@ -17,10 +17,10 @@ from fedjob_workloads._studies.paper.wording import Wording
 
 def caveats(words: Wording, report: Report) -> Iterator[str]:
     """Yield the footnotes that apply to the estimates in a report."""
-    if report.crude and len(words.formula.terms) > 1:
-        yield CRUDE_LEGEND
     if any(term.reason == HIDDEN for term in report.crude or ()):
-        yield f"It is hidden if it would give away a count below {report.min_cell}."
+        yield f"{CRUDE_LEGEND} It is hidden if it would give away a count below {report.min_cell}."
+    elif report.crude and len(words.formula.terms) > 1:
+        yield CRUDE_LEGEND
     if words.formula.has_site_intercepts and report.coefficients:
         yield "With strata(.site), all estimates compare rows of the same site."
     yield from _interactions(words)

@@ -106,7 +106,7 @@ class Forest(Answer):
 
 
 class Remark(Answer):
-    """A paragraph in the place of a result, such as the reason why it is missing. It is printed too."""
+    """A result in a sentence, or the reason why one is missing. It is printed too."""
 
     kind: Literal["Remark"] = "Remark"
     text: str

@@ -10,8 +10,9 @@ from typing import Final
 
 from fedjob_protocol._tables.keys import is_number, name_key, near_names, value_key
 
+_FACTOR: Final = re.compile(r"(?:as\.)?(?:factor|ordered|relevel)\(([^(),]+)(?:,.*)?\)")
+_ANSWERS: Final = {"TRUE": "yes", "FALSE": "no"}
 _FORMS: Final = {
-    r"(?:as\.)?(?:factor|ordered|relevel)\(([^(),]+)(?:,.*)?\)": "{}",
     r"i\(([^()]+)\^2\)": "{}, squared",
     r"i\(([^()]+)\^3\)": "{}, cubed",
     r"log\(([^(),]+)\)": "{}, logarithm",
@@ -37,6 +38,8 @@ class Labels:
         if len(parts) > 1:
             nouns = [self.noun(part) for part in parts]
             return variable if nouns == parts else " \N{MULTIPLICATION SIGN} ".join(nouns)
+        if factor := _FACTOR.fullmatch(variable):
+            return self.noun(factor[1])
         if spline := re.fullmatch(r"[nb]s\(([^(),]+|\w+\([^()]+\)),.*\)", variable):  # the Methods have its knots
             return f"{self.noun(spline[1])} (spline)"
         for pattern, form in _FORMS.items():
@@ -56,7 +59,9 @@ class Labels:
 
     def level(self, variable: str, level: str) -> str:
         """Return the label of a value, or else the value, for a place where its variable is named too."""
-        return self._values.get((_key(variable), _level_key(level)), level)
+        factor = _FACTOR.fullmatch(variable)
+        default = self.level(factor[1], level) if factor else _ANSWERS.get(level, level)
+        return self._values.get((_key(variable), _level_key(level)), default)
 
     def value(self, variable: str, level: str) -> str:
         """Return a value in words that stand alone. A code, yes or no gets its variable, as in "arm = 1"."""

@@ -17,6 +17,7 @@ from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import FINE_GRAY
+from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
@@ -73,7 +74,7 @@ def omissions(words: Wording) -> tuple[str, ...]:
 
 
 def _limits_of_masks(words: Wording) -> Iterator[str]:
-    if words.formula.has_site_term or words.result.heterogeneity:
+    if words.selection.has_site_term or words.result.heterogeneity:
         yield "The study asked for effects of single sites, which masks do not hide."
 
 
@@ -105,7 +106,9 @@ def _outcome(words: Wording, count: int | None) -> str:
         unit = words.names.unit(words.time)
         time = f"{words.time}, in {unit}" if unit and unit != words.time else words.time
         entry = f", with entry at {words.name_of(words.formula.start)}" if words.formula.start else ""
-        censoring = "" if words.settings.competing else "; other times were censored"
+        censoring = "; other times were censored"
+        if competing := words.outcome_titles(map(value_key, words.settings.competing), " or "):
+            censoring = f"; the competing event was {words.names.labels.value(words.outcome, competing)}"
         return f"The outcome was the time ({time}{entry}) to {event}{censoring}."
     if event and words.result.outcome.column:
         return f"The event was {event}, as opposed to {words.outcome_titles(other_levels, ' or ')}."

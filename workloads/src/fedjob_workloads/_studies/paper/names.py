@@ -17,7 +17,7 @@ from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import HypothesisTest, Part, StudyResult, term_name, with_site_names
 from fedjob_protocol._tables.columns import by_column
-from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.labels import labels_of
 
@@ -50,10 +50,12 @@ class Names:
             described.column for described in characteristics if described.column and described.levels == ("no", "yes")
         } | set(map(name_key, result.worded or ()))
         """The keys of the columns whose files say "no" and "yes" in place of 0 and 1."""
-        self._counted_columns: set[str | None] = set()
-        """The keys of the columns that Table 1 shows as counts, in a project, whose survey does not tell that."""
-        if job_results.clearance:
-            self._counted_columns = {described.column for described in characteristics if described.levels} - {None}
+        self._described_levels = {
+            described.column: described.levels for described in characteristics if described.column
+        }
+        """The values of each column in Table 1. A project's survey does not tell them."""
+        if settings.main.by and result.baseline:
+            self._described_levels[name_key(settings.main.by)] = tuple(arm.level for arm in result.baseline.groups)
         self._factors = self._factor_names(parts)
         """The column's name for each label such as ``factor(arm)``."""
         self._term_names = {term_name([part]): self.term([part]) for part in parts if part.level is not None}
@@ -144,10 +146,21 @@ class Names:
         part = self.labelled(part)
         if part.level is not None:
             return part.level if part.reference is None else f"{part.level} vs {part.reference}"
-        is_yes_or_no = part.column in self._counted_columns or has_levels(self.columns.get(part.column or "", {}))
-        if is_yes_or_no:
-            return " vs ".join(self.labels.level(part.variable, self.level(part.column, key)) for key in (YES, NO))
+        if codes := self._two_codes(part.column or ""):
+            return " vs ".join(self.labels.level(part.variable, self.level(part.column, key)) for key in codes)
         return f"function {part.basis}" if part.basis else "per unit"
+
+    def _two_codes(self, column: str) -> list[str]:
+        """Return the values of a number that has only two, one unit apart, with the higher first; or else none."""
+        summaries = self.columns.get(column, {})
+        if has_levels(summaries) and not is_categorical(summaries):
+            return [YES, NO]
+        surveyed = [level.key for summary in summaries.values() for level in summary.levels]
+        keys = set(map(value_key, self._described_levels.get(column, surveyed if has_levels(summaries) else ())))
+        if len(keys) != 2 or not all(map(is_number, keys)):
+            return []
+        lower, higher = sorted(keys, key=float)
+        return [higher, lower] if float(higher) - float(lower) == 1 else []
 
     def labelled(self, part: Part) -> Part:
         """Return a part with the name of its variable, and the user's labels for its levels."""

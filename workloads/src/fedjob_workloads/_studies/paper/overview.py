@@ -28,6 +28,7 @@ from fedjob_workloads._studies.paper.topics.overview import ModelEffect
 from fedjob_workloads._studies.paper.wording import Wording
 
 _FAILED: Final = "not fitted"
+_MAIN_TITLE: Final = "Main model"
 _MAX_EXPONENT: Final = 700
 
 
@@ -94,7 +95,7 @@ def _of_coefficient(term: Coefficient, paper: Paper) -> dict[str, Any]:
 def _of_marginal_effect(record: Mapping[str, Any], words: Wording, exposure: str) -> dict[str, Any]:
     labels = words.names.labels
     level, reference = (labels.level(exposure, record[key]) for key in ("level", "reference"))
-    measure = f"{'risk' if words.event else 'mean'} {record['measure']}"
+    measure = f"{'risk' if words.event and not words.formula.offsets else 'mean'} {record['measure']}"
     if record.get("time") is not None:
         measure += f" at {words.moment(record['time'])}"
     figures = {key: record.get(key) for key in ("estimate", "low", "high", "p")}
@@ -107,6 +108,7 @@ class _Layout:
     def __init__(self, records: Sequence[ModelEffect], papers: Mapping[str, Paper]) -> None:
         self._records = records
         self._papers = papers
+        self._has_details = any(_details(record, records) for record in records)
         self._has_events = any(paper.model and paper.model.event for paper in papers.values())
 
     def table(self) -> TextTable:
@@ -116,28 +118,40 @@ class _Layout:
         if any(count_text(None) in row.cells for row in rows):
             legend += " \N{EN DASH} Hidden: it would give a small count away, alone or as a difference between models."
         counts = ("Rows", "Events") if self._has_events else ("Rows",)
+        texts = ("Model", "Effect") if self._has_details else ("Model",)
         return TextTable(
             caption=_caption(self._records),
-            columns=("Model", *counts, f"{_capitalised(measure or 'estimate')} (95 % CI)", "p"),
+            columns=(*texts, *counts, f"{_capitalised(measure or 'estimate')} (95 % CI)", "p"),
             rows=tuple(rows),
             legend=legend,
+            text_columns=len(texts),
             is_printed=True,
         )
 
     def _rows(self) -> Iterator[TableRow]:
-        for name, paper in self._papers.items():
-            own = [record for record in self._records if (record.model or MAIN) == name]
-            counts = [count_text(own[0].rows) if paper.flow else ""]
-            if self._has_events:
-                counts.append(count_text(own[0].events) if paper.model and paper.model.event else "")
-            title = _name(own[0], self._records)
-            if len(own) == 1 and not _details(own[0], self._records):
-                yield table_row(title, *counts, self._figures(own[0]), p_text(own[0].p))
-                continue
-            yield table_row(title, *counts)
-            for record in own:
-                cells = (*[""] * len(counts), self._figures(record), p_text(record.p))
-                yield table_row(_details(record, self._records), *cells, is_indented=True)
+        """Yield the lines; below a heading for each outcome, if there are several."""
+        has_headings = _shared(self._records, "outcome") is None
+        by_outcome: dict[str | None, list[ModelEffect]] = {}
+        for record in self._records:
+            by_outcome.setdefault(record.outcome if has_headings else None, []).append(record)
+        for outcome, records in by_outcome.items():
+            if outcome:
+                yield table_row(f"Outcome: {outcome}")
+            for index, record in enumerate(records):
+                name, *counts = self._model_cells(record)
+                if index and records[index - 1].model == record.model:
+                    name = ""
+                    counts = [""] * len(counts)
+                details = [_details(record, self._records)] if self._has_details else []
+                cells = (name, *details, *counts, self._figures(record), p_text(record.p))
+                yield table_row(*cells, is_indented=bool(outcome))
+
+    def _model_cells(self, record: ModelEffect) -> Iterator[str]:
+        paper = self._papers[record.model or MAIN]
+        yield record.model or _MAIN_TITLE
+        yield count_text(record.rows) if paper.flow else ""
+        if self._has_events:
+            yield count_text(record.events) if paper.model and paper.model.event else ""
 
     def _figures(self, record: ModelEffect) -> str:
         if record.measure:
@@ -183,7 +197,7 @@ def _caption(records: Sequence[ModelEffect]) -> str:
 
 
 def _name(record: ModelEffect, records: Sequence[ModelEffect]) -> str:
-    name = record.model or "Main model"
+    name = record.model or _MAIN_TITLE
     return name if _shared(records, "outcome") or not record.outcome else f"{name} \N{EN DASH} {record.outcome}"
 
 

@@ -18,7 +18,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL, Selection, StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._tables.keys import value_key
-from fedjob_protocol._tables.summary import YES
+from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.names import Names
 
 
@@ -132,7 +132,7 @@ class Wording:
         values = self.outcome_titles(events, " or ")
         noun = self.names.noun(self.outcome)
         is_yes = value_key(values) == YES
-        if values != self.outcome_values(events, " or ") and not is_yes:
+        if values != self.outcome_values(events, " or ") and value_key(values) not in (YES, NO):
             return values
         if noun == self.outcome:
             return self.event
@@ -200,5 +200,5 @@ class Wording:
     def explained(self, name: str) -> str:
         """Return a variable for the Methods, with the name that formulas use, as in "Weight gain (wt82_71, kg)"."""
         noun = self.names.noun(name)
-        details = ", ".join(filter(None, ("" if noun == name else name, self.names.unit(name))))
+        details = ", ".join(filter(None, ("" if noun.lower() == name.lower() else name, self.names.unit(name))))
         return f"{noun} ({details})" if details else noun

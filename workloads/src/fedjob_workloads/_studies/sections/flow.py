@@ -47,8 +47,10 @@ class FlowSection(Section):
     @override
     def results(self) -> Mapping[str, Any]:
         outcome = self.view.outcome
+        worded = [label((node,)) for node in self.view.selection.variables if node.key in self.view.worded]
         return {
             "flow": self.flow,
+            "worded": None if self.view.parameters.has_table_one else worded or None,
             "model": outcome.model,
             "outcome": Factor(outcome.variable).part,
             "events": outcome.events,
