@@ -146,11 +146,11 @@ class Names:
         part = self.labelled(part)
         if part.level is not None:
             return part.level if part.reference is None else f"{part.level} vs {part.reference}"
-        if codes := self._two_codes(part.column or ""):
+        if codes := self.two_codes(part.column or ""):
             return " vs ".join(self.labels.level(part.variable, self.level(part.column, key)) for key in codes)
         return f"function {part.basis}" if part.basis else "per unit"
 
-    def _two_codes(self, column: str) -> list[str]:
+    def two_codes(self, column: str) -> list[str]:
         """Return the values of a number that has only two, one unit apart, with the higher first; or else none."""
         summaries = self.columns.get(column, {})
         if has_levels(summaries) and not is_categorical(summaries):
