@@ -200,3 +200,13 @@ def test_a_derived_treatment_and_the_site_act_like_columns(definition):
     result = studied(table, "pressure ~ given", propensity="given ~ age + .site", **settings)
     _, effect = effects(result).values()
     assert effect.model_dump() == pytest.approx(effects(plain)["treat"].model_dump())
+
+
+def test_the_balance_of_a_subset_cannot_be_subtracted_from_table_one():
+    models = {"same": {"estimand": "ATO"}, "fewer": {"subset": "age < 80"}}
+    report = paper(registry(), "pressure ~ treat", propensity="treat ~ smoker", models=models)
+    (same,) = report.models["same"].balance
+    (fewer,) = report.models["fewer"].balance
+    assert same["treated_before"] == report.balance[0]["treated_before"]
+    assert fewer.get("treated_before") is fewer.get("treated_after") is None
+    assert fewer["difference_after"] == 0

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from fedjob_protocol._schemas.study_propensity import Propensity
 from fedjob_protocol._schemas.study_result import Part
+from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
 
@@ -35,10 +36,15 @@ def column_title(words: Wording, parts: Sequence[Part], *, has_reference: bool =
     titles = []
     for part in parts:
         title = names.title(part.variable)
+        codes = names.two_codes(part.column or "")
         if part.basis:
             title += f": function {part.basis}"
         elif part.level is not None:
             compared = part if has_reference else part.model_copy(update={"reference": None})
             title += f": {names.contrast(compared)}"
+        elif codes and has_reference:
+            title += f": {names.contrast(part)}"
+        elif codes == [YES, NO]:
+            title += f": {names.level_title(part.variable, YES)}"
         titles.append(title)
     return " \N{MULTIPLICATION SIGN} ".join(titles)

@@ -1,7 +1,8 @@
 """Report how alike the arms are before and after weighting, as a table and as a plot of standardised differences.
 
 A share times the size of its arm is a count. If one is small, the whole variable shows only its rounded difference
-after weighting, since its other levels would reveal that count. ``stored`` has the true figures.
+after weighting, since its other levels would reveal that count. A plan's model with other rows than the main one shows
+only rounded differences, since its counts could be subtracted from those of Table 1. ``stored`` has the true figures.
 """
 
 from collections.abc import Sequence
@@ -10,6 +11,7 @@ from typing import Final
 from fedjob_operator._report.numerals import count_text, decimals_for_spread, number_text
 from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._schemas.study_propensity import CovariateBalance, Propensity
+from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_arm import tells_small_count
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -51,20 +53,38 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     hides_all = hides_sizes(stored, report)
     revealing = [each for each in stored.balance if hides_all or _tells_small_count(each, stored, report.min_cell)]
     hidden = {part.variable for each in revealing for part in each.parts}
+    has_other_rows = report.is_further and not _has_main_rows(words)
     records = []
     for each in stored.balance:
-        is_hidden = any(part.variable in hidden for part in each.parts)
-        records.append(_record(words.names.term(each.parts), each, is_hidden=is_hidden))
+        term = words.names.term(each.parts)
+        after = _rounded(each.difference_after)
+        if any(part.variable in hidden for part in each.parts):
+            records.append(BalanceRecord(term=term, difference_after=after))
+        elif has_other_rows:
+            before = _rounded(each.difference_before)
+            records.append(BalanceRecord(term=term, difference_before=before, difference_after=after))
+        else:
+            records.append(_record(term, each))
     source = "of the treated" if words.settings.estimand == "ATT" else "pooled over both arms"
     scale = f"the unweighted standard deviation {source}"
     legend = f"SMD: the treated mean less the untreated one, divided by {scale}."
-    if hidden:
-        legend += " Figures that would reveal a small count are left out."
+    if hidden or has_other_rows:
+        legend += " Figures that could reveal a small count are left out."
     return Passage(
         records={BALANCE: records},
         exhibits=[_table(words, stored, records, legend), _plot(words, stored, records)],
         methods=[f"Balance before and after weighting was assessed by differences of means, divided by {scale}."],
     )
+
+
+def _has_main_rows(words: Wording) -> bool:
+    main = next(result for result in words.job_results.final.results or () if isinstance(result, StudyResult))
+    own = words.result.flow
+    return (own.eligible, own.analysed, own.missing) == (main.flow.eligible, main.flow.analysed, main.flow.missing)
+
+
+def _rounded(difference: float | None) -> float | None:
+    return None if difference is None else round(difference, 2)
 
 
 def _tells_small_count(column: CovariateBalance, stored: Propensity, min_count: int) -> bool:
@@ -82,10 +102,7 @@ def _decimals(column: CovariateBalance) -> int:
     return 3 if column.is_binary else decimals_for_spread(max(column.before), max(column.deviations))
 
 
-def _record(term: str, column: CovariateBalance, *, is_hidden: bool) -> BalanceRecord:
-    if is_hidden:
-        difference = column.difference_after
-        return BalanceRecord(term=term, difference_after=None if difference is None else round(difference, 2))
+def _record(term: str, column: CovariateBalance) -> BalanceRecord:
     return BalanceRecord(
         term=term,
         untreated_before=round(column.before[0], _decimals(column)),
