@@ -132,6 +132,7 @@ def test_a_subgroup_of_one_patient_or_none_is_left_out_alike_and_the_plan_goes_o
     assert outcomes[0] == outcomes[1]
 
 
+@pytest.mark.slow
 def test_refusals_name_the_model_and_a_way_on(tmp_path):
     project = LocalProject(tmp_path, with_women(followed(144), east=1), statistics={"allowSiteEstimates": False})
     published = {"coefficients": {"(Intercept)": 0, "age": 0.01}}
