@@ -22,7 +22,7 @@ exact <- function(f, family, ...) {  # again from its end, since glm's covarianc
   do.call(glm, list(f, family, d, start = coef(fit), ...))
 }
 STEP <- list("fdcenter", eps = 1e-7)
-contrast <- function(fit, ...) pair(avg_comparisons(fit, numderiv = STEP, ...))
+contrast <- function(fit, ...) pair(do.call(avg_comparisons, list(fit, numderiv = STEP, ...)))
 """
 SPLINE = "ns(age, knots = c(45, 65), Boundary.knots = c(25, 85))"
 
@@ -148,7 +148,7 @@ def test_adjusted_risks_equal_those_of_the_equivalent_poisson_model(tmp_path):
     table = cohort(110)
     formula = "Surv(days, ill) ~ treated * smoker + age"
     code = f"""
-    cox <- coxph({formula}, d, eps = 1e-11)
+    cox <- coxph({formula}, d, eps = 1e-11); p <- anova(cox)[5, 4]
     rows <- d; d <- subset(merge(rows, data.frame(at = rows$days[rows$ill == 1])), days >= at)
     d$y <- d$ill * (d$days == d$at); slots <- sort(unique(d$at))
     fit <- exact(y ~ 0 + factor(at) + treated * smoker + age, poisson)
@@ -159,7 +159,7 @@ def test_adjusted_risks_equal_those_of_the_equivalent_poisson_model(tmp_path):
     delta <- function(fit, f) lava::estimate(coef = coef(fit), vcov = vcov(fit), f = f)$coefmat[, 1:2, drop = FALSE]
     list(means = delta(fit, risks), difference = delta(fit, function(b) diff(risks(b))),
          ratio = delta(fit, function(b) risks(b)[2] / risks(b)[1]),
-         smokers = delta(cox, function(b) exp(b[1] + b[4])), p = anova(cox)[5, 4])
+         smokers = delta(cox, function(b) exp(b[1] + b[4])), p = p)
     """
     expected = in_r(code, table, tmp_path)
     report = paper(table, formula, effect="treated", times=3)

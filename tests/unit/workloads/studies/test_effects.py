@@ -40,6 +40,7 @@ def test_a_saturated_model_weights_the_risks_of_its_cells_by_the_sizes_of_the_su
         ("twice", "older", {"derived": {"older": "age >= 50", "twice": "2 * older / 2"}}),
         ("code", "code", {"derived": {"code": "ifelse(age >= 50, 1, 0)"}, "by": "code"}),
         ("grade", "grade", {}),
+        ("code", "code", {"derived": {"code": "ifelse(age >= 50, 1, 0)"}, "propensity": "code ~ crp"}),
         ("arm + strata(.site)", "arm", {}),
         ("arm + (1 | .site)", "arm", {}),
         ("arm + age + I(2 * age)", "arm", {}),
@@ -83,6 +84,7 @@ def test_separation_costs_only_the_effects_that_depend_on_it():
         assert whole[0][name] == pytest.approx(part[0][name] * len(others) / len(table))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("formula", "settings", "reason"),
     [

@@ -30,7 +30,7 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
 
-TREATMENT: Final = "treatment"
+TREATMENT: Final = "arms"
 MAX_ARMS: Final = 20
 MAX_CELLS: Final = 120
 """Arms times subgroups. Each takes about 400 bytes of the results."""

@@ -14,7 +14,6 @@ from typing import Any, Final
 
 from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN
-from fedjob_operator._report.numerals import short_text
 from fedjob_protocol._schemas.study_effects import Comparison, TreatmentEffects
 from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.wire import Answer
@@ -161,11 +160,6 @@ class ShownEffects:
     def text(self, figure: ArmFigure) -> str:
         """Return a figure for a table."""
         return "hidden" if figure.reason == HIDDEN else interval_text(*self.scaled(figure))
-
-    def moment(self, time: float) -> str:
-        """Return a time for a table."""
-        unit = self.words.names.unit(self.words.time)
-        return f"At {short_text(time, 6)} {unit}" if unit else f"At time {short_text(time, 6)}"
 
     def _is_revealing(self, comparison: Comparison) -> bool:
         min_count = self.paper.min_cell

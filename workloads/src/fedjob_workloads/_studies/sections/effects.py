@@ -1,6 +1,6 @@
 """The section of a study's results that follows from its main fit: a treatment's effects, splines, and the covariance.
 
-Only the parameter ``effect`` takes further sums. Its task ``treatment`` finds the arms and subgroups while the model is
+Only the parameter ``effect`` takes further sums. Its task ``arms`` finds the arms and subgroups while the model is
 fitted. Then ``means`` predicts all rows under each arm, and for a Cox model ``standardised-risks`` does so over time.
 
 The *view* has the formula, and each task's results as its *memory*. A *modifier* interacts with the treatment.

@@ -108,7 +108,7 @@ def _table(shown: ShownEffects, figures: list[ArmFigure]) -> TextTable:
     for figure in figures:
         if figure.time is not None and figure.time != time:
             time = figure.time
-            rows.append(table_row(shown.moment(time)))
+            rows.append(table_row(f"At {words.moment(time)}"))
         compared = arms[figure.level] + ("" if figure.reference is None else f" vs {arms[figure.reference]}")
         cells = (shown.heading(figure.measure), compared, shown.text(figure), p_text(figure.p))
         rows.append(table_row(*cells, is_indented=time is not None))
