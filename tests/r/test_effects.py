@@ -21,7 +21,7 @@ exact <- function(f, family, ...) {  # again from its end, since glm's covarianc
   fit <- do.call(glm, list(f, family, d, epsilon = 1e-14, ...))
   do.call(glm, list(f, family, d, start = coef(fit), ...))
 }
-STEP <- list("fdcenter", eps = 1e-7)
+STEP <- list("fdcenter", eps = 1e-5)
 contrast <- function(fit, ...) pair(do.call(avg_comparisons, list(fit, numderiv = STEP, ...)))
 """
 SPLINE = "ns(age, knots = c(45, 65), Boundary.knots = c(25, 85))"

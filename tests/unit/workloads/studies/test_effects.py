@@ -114,6 +114,12 @@ def test_a_treatment_that_cannot_be_set_is_refused(formula):
         Study(formula=formula, effect="a")
 
 
+def test_two_values_between_the_same_thresholds_are_not_reported_as_no_effect():
+    effects = studied(trial(), "pressure ~ I(age > 70) + I(age > 80)", effect="age").effects
+    assert not effects.overall
+    assert "between 50 and 60" in effects.reason
+
+
 def test_risks_are_stated_only_between_the_first_event_and_the_end_of_the_follow_up():
     report = paper(trial(), "Surv(years, ill) ~ arm + age", effect="arm", times=[0.1, 2, 9])
     assert [value is None for value in column(report.effects, measure="ratio")] == [True, False, True]

@@ -136,6 +136,9 @@ class EffectsSection(Section):
         if self.view.memory(MEANS)[UNDEFINED]:
             values = " or ".join(self._treatment.arms)
             return f"a term is undefined or extreme if all rows have {self._treatment.named.text} = {values}; change it"
+        if not self._treatment.is_stratum and not self.view.memory(MEANS)["shifts"].any():
+            values = " and ".join(self._treatment.arms)
+            return f"the terms do not differ between {values}; make the groups a derived column, and name that"
         return None
 
     @property
