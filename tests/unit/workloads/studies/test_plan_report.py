@@ -12,6 +12,7 @@ import statsmodels.formula.api as smf
 import fedjob
 from fedjob_operator._report import document
 from fedjob_operator._report.assembly import report_of
+from fedjob_workloads._studies.export import EXPORT
 from fedjob_workloads._studies.paper.labels import Labels
 from tests.support.report_transfer import assert_survives_transfer
 from tests.unit.workloads.studies.papers import paper, stored_study
@@ -60,6 +61,15 @@ def test_the_overview_has_the_exposure_of_each_model(table, report):
     assert f"{np.exp(expected):.2f} (" in str(report)
 
 
+@pytest.mark.slow
+def test_the_overview_prefers_the_effect_in_all_patients_to_that_in_the_reference_group(table):
+    report = paper(table, "ill ~ arm * smoker", effect="arm", models={"short": "ill ~ arm"})
+    main = [line for line in report.overview if line["model"] is None]
+    assert [line["measure"] for line in main] == ["risk difference", "risk ratio"]
+    assert [line["estimate"] for line in main] == [effect["estimate"] for effect in report.effects]
+    assert f"{100 * main[0]['estimate']:.2f} (" in report.figures["overview"]
+
+
 def test_the_page_repeats_neither_table_one_nor_curves_nor_methods(report):
     page = report.to_text()
     parts = ("Characteristics and outcome", 'aria-label="Kaplan', "Flow of rows from", "Efron", "defined as age")
@@ -88,7 +98,7 @@ def test_a_coefficient_within_an_interaction_names_its_group(report):
     assert re.search(r"Treatment, Drug vs .*, where smoker is no +\d", str(model))
 
 
-def test_labels_are_text_and_leave_the_records_alone(report):
+def test_labels_are_text_and_leave_the_records_alone(content, report):
     page = report.to_text()
     assert MARKUP not in page
     assert "Logistic regression of Illness" in page
@@ -97,6 +107,7 @@ def test_labels_are_text_and_leave_the_records_alone(report):
     assert {line["group"] for line in report.baseline} == {"0", "1", None}
     (warning,) = (line for line in report.warnings if line.startswith(("labels", "units")))
     assert "'agee' names no variable of the study (perhaps age)" in warning
+    assert f"warning: {warning}" in EXPORT.result_lines(content)
 
 
 def test_codes_and_times_are_explained_without_labels(table):

@@ -22,6 +22,7 @@ from fedjob_operator._report.plain_text import estimate_lines
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._schemas.study_equation import stored_equation
 from fedjob_protocol._storage.prediction_table import PredictedColumns
+from fedjob_workloads._studies.paper.labels import WARNING_STARTS
 
 _START_AGAIN: Final = "Correct the formula, its settings or the tables as the message says, and start a new job."
 
@@ -54,8 +55,9 @@ class StudyExport(WorkloadExport):
 
     @override
     def result_lines(self, report: Report) -> list[str]:
-        """Return the table of estimates. The warnings were printed when they reached the status."""
-        return [f"result: {report.title}", *estimate_lines(report)]
+        """Return the table of estimates. Other warnings than these were printed when they reached the status."""
+        of_labels = [f"warning: {line}" for line in report.warnings if line.startswith(WARNING_STARTS)]
+        return [f"result: {report.title}", *estimate_lines(report), *of_labels]
 
 
 def _predicted_by_client(request: Mapping[str, Any], content: Mapping[str, Any]) -> PredictedColumns:

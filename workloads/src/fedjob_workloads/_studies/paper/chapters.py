@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from fedjob_workloads._studies.paper.document import Paper
+from fedjob_workloads._studies.paper.document import Paper, Place, PlacedExhibit
 
 
 class Chapter(NamedTuple):
@@ -19,7 +19,7 @@ def chapters(plan: Paper) -> Iterator[Chapter]:
     """Yield the further models. Those with the same rows and outcome have the same curves, for example."""
     earlier = [plan]
     for number, (name, model) in enumerate((plan.models or {}).items(), 1):
-        shown = [placed for paper in earlier for placed in paper.exhibits if placed.exhibit.kind != "Remark"]
+        shown = [placed for paper in earlier for placed in paper.exhibits if _is_shown_once(placed)]
         is_repeated = any(paper.survival == model.survival for paper in earlier)
         fields = {
             "exhibits": tuple(placed for placed in model.exhibits if placed not in shown),
@@ -28,3 +28,8 @@ def chapters(plan: Paper) -> Iterator[Chapter]:
         }
         yield Chapter(name, f"model-{number}-", model.model_copy(update=fields))
         earlier.append(model)
+
+
+def _is_shown_once(placed: PlacedExhibit) -> bool:
+    """Return ``False`` for a remark on the fit, such as why an effect is missing, which each model needs."""
+    return placed.exhibit.kind != "Remark" or placed.place == Place.OUTCOMES

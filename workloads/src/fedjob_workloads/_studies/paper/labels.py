@@ -10,6 +10,8 @@ from typing import Final
 
 from fedjob_protocol._tables.keys import is_number, name_key, near_names, value_key
 
+WARNING_STARTS: Final = ("labels: ", "units: ")
+"""The first words of the warnings from `Labels.unused`."""
 _FACTOR: Final = re.compile(r"(?:as\.)?(?:factor|ordered|relevel)\(([^(),]+)(?:,.*)?\)")
 _ANSWERS: Final = {"TRUE": "yes", "FALSE": "no"}
 _FORMS: Final = {

@@ -17,7 +17,6 @@ from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import FINE_GRAY
-from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
@@ -106,9 +105,7 @@ def _outcome(words: Wording, count: int | None) -> str:
         unit = words.names.unit(words.time)
         time = f"{words.time}, in {unit}" if unit and unit != words.time else words.time
         entry = f", with entry at {words.name_of(words.formula.start)}" if words.formula.start else ""
-        censoring = "; other times were censored"
-        if competing := words.outcome_titles(map(value_key, words.settings.competing), " or "):
-            censoring = f"; the competing event was {words.names.labels.value(words.outcome, competing)}"
+        censoring = "" if words.settings.competing else "; other times were censored"
         return f"The outcome was the time ({time}{entry}) to {event}{censoring}."
     if event and words.result.outcome.column:
         return f"The event was {event}, as opposed to {words.outcome_titles(other_levels, ' or ')}."

@@ -45,7 +45,7 @@ def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple
         else:
             estimates = [{"reason": paper.failure}]
         records += [ModelEffect(**model, **estimate) for estimate in estimates or [{}]]
-    layout = _Layout(records, papers)
+    layout = _Layout([_as_shown(record) for record in records], papers)
     return records, [layout.table(), *layout.forests()]
 
 
@@ -95,11 +95,20 @@ def _of_coefficient(term: Coefficient, paper: Paper) -> dict[str, Any]:
 def _of_marginal_effect(record: Mapping[str, Any], words: Wording, exposure: str) -> dict[str, Any]:
     labels = words.names.labels
     level, reference = (labels.level(exposure, record[key]) for key in ("level", "reference"))
-    measure = f"{'risk' if words.event and not words.formula.offsets else 'mean'} {record['measure']}"
+    measure = f"{'risk' if words.event and words.ratio != 'rate ratio' else 'mean'} {record['measure']}"
     if record.get("time") is not None:
         measure += f" at {words.moment(record['time'])}"
     figures = {key: record.get(key) for key in ("estimate", "low", "high", "p")}
     return {"contrast": f"{labels.noun(exposure)}, {level} vs {reference}", "measure": measure, **figures}
+
+
+def _as_shown(record: ModelEffect) -> ModelEffect:
+    """Return a risk difference in percentage points, as the tables of the models have it."""
+    if not (record.measure or "").startswith("risk difference"):
+        return record
+    figures = record.model_dump(include={"estimate", "low", "high"}, exclude_none=True)
+    points = {name: 100 * value for name, value in figures.items()}
+    return record.model_copy(update={**points, "measure": f"{record.measure}, % points"})
 
 
 class _Layout:
