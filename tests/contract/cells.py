@@ -129,7 +129,8 @@ def _member_options(subject, root, index):
     }
     if subject.has_formula:
         policy["trainers"] = [f"builtin:{subject.parameters.get('model', subject.cohort)}"]
-        policy |= {"strict": True, "statistics": {"allowEventTimes": True}}
+        policy["trainers"] += [f"builtin:{family}" for family in subject.families]
+        policy |= {"strict": True, "statistics": {"allowEventTimes": True, **subject.statistics}}
     file = root / f"site-{index}.yaml"
     file.write_text(json.dumps(policy))
     return "--site", str(file), "--group", site, "--state-dir", str(root / f"member-{index}")

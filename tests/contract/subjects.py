@@ -26,6 +26,10 @@ class Subject:
     training: dict = field(default_factory=dict)
     outcome: dict | None = None
     """The parameters of its tables, unless it predicts whether a patient is ill."""
+    families: tuple = ()
+    """The further regressions that its sites allow."""
+    statistics: dict = field(default_factory=dict)
+    """Further settings of that section in its sites' policies."""
 
     @property
     def has_formula(self):
@@ -48,6 +52,28 @@ def _study(formula, *columns, cohort="logistic", **parameters):
     return Subject("Study", TRAITS["Study"], {"formula": formula, **parameters}, cohort=cohort, columns=columns)
 
 
+_CAUSES = {"formula": "Surv(days, state) ~ smoker + age", "positive": ["relapse"], "competing": ["death"]}
+_PLAN = {
+    "formula": "Surv(days, died) ~ smoker + weight",
+    "by": "smoker",
+    "derived": [
+        {"name": "older", "expression": "age >= 60"},
+        {"name": "state", "expression": 'ifelse(died == 0, "alive", ifelse(year > 2020, "relapse", "death"))'},
+    ],
+    "labels": {"smoker": "Smoking"},
+    "models": [
+        {"name": "standardised", "formula": "died ~ smoker * older", "effect": "smoker"},
+        {"name": "adjusted curves", "effect": "smoker", "times": [2]},
+        {"name": "periods", "periods": [2]},
+        {"name": "weighted", "formula": "died ~ smoker", "propensity": "smoker ~ age + ward", "estimand": "ATO"},
+        {"name": "weighted curves", "propensity": "smoker ~ age"},
+        {"name": "competing", **_CAUSES, "model": "finegray", "times": [2]},
+        {"name": "validated", "formula": "died ~ smoker + age", "validation": {"method": "Apparent"}},
+        {"name": "counts", "formula": "days ~ smoker + age", "model": "negbin"},
+        {"name": "subgroup", "subset": "older"},
+    ],
+}
+
 SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "Newton": Subject("Newton", TRAITS["Newton"], warnings={"SiteConfounds"}),  # one site has its weights in grams
     "Study": _study("ill ~ smoker + ward + weight + .site", {"name": "ill"}, _SMOKER, by="smoker", subset="age > 50"),
@@ -61,6 +87,15 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     ),
     "Study with random intercepts": _study("ill ~ smoker + weight + (1 | .site)", {"name": "ill"}),
     "Study of an order": _study("ordered(ward, levels = c('main', 'east', 'west')) ~ smoker + weight", model="ordinal"),
+    "Study with a plan": Subject(
+        "Study",
+        TRAITS["Study"],
+        _PLAN,
+        cohort="cox",
+        columns=(_SMOKER, {"name": "days"}, {"name": "died"}),
+        families=("logistic", "finegray", "negbin"),
+        statistics={"allowSmallGroups": True},  # or members would join small groups of predicted risks
+    ),
     "trees of several classes": Subject(
         "Boosting",
         TRAITS["Boosting"],

@@ -39,6 +39,9 @@ def reference(tmp_path_factory):
 def promised(outcome):
     assert outcome.exit == 0, outcome.output
     status, records = outcome.folder.status(), outcome.folder.rounds()
+    for result in records[-1].results or ():  # a plan also succeeds if some of its models fail
+        assert not getattr(result, "failure", None)
+        assert not [model.reason for model in getattr(result, "models", None) or () if model.reason]
     return {
         "digests": [record.digest for record in records],
         "results": [(record.results, record.fit) for record in records],

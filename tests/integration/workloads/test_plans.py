@@ -1,0 +1,66 @@
+"""A plan of several models as a real job."""
+
+import re
+
+import pytest
+import statsmodels.formula.api as smf
+import yaml
+
+import fedjob
+from tests.support.repository import ROOT
+from tests.unit.workloads.studies.trials import trial
+
+FILES = ["north.csv", "south.csv", "west.csv"]
+GUIDE = (ROOT / "docs/studies/plans.md").read_text(encoding="utf-8")
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def table(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    table = trial(rows=450, sites=3)
+    for centre, file in enumerate(FILES):
+        table[table.centre == centre].to_csv(file, index=False)
+    return table
+
+
+def estimates(report):
+    return [term["estimate"] for term in report.coefficients]
+
+
+@pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning")
+def test_masks_change_no_model_but_end_one_whose_site_they_cannot_hide(table):
+    models = {
+        "by grade": "pressure ~ factor(grade) + stage",
+        "one site": {"subset": "centre == 1"},
+        "nobody": {"formula": "pressure ~ crp", "subset": "age > 200"},
+    }
+    with pytest.warns(fedjob.FedjobWarning, match="model 'nobody' has no result"):
+        job = fedjob.Job.from_tables(
+            FILES, formula="pressure ~ grade", models=models, privacy={"secureAggregation": {}}
+        )
+
+    report = job.run().report()
+
+    assert estimates(report) == pytest.approx([*smf.ols("pressure ~ grade", table).fit().params])
+    by_grade = smf.ols("pressure ~ C(grade) + stage", table).fit()
+    assert estimates(report.models["by grade"]) == pytest.approx([*by_grade.params])
+    assert "than secure aggregation needs" in " ".join(str(report).split())
+    assert "no row of any site is in the subset" in " ".join(str(report).split())
+
+
+@pytest.mark.usefixtures("table")
+def test_the_guides_call_and_manifest_are_the_same_study():
+    names = {}
+    exec(re.search(r"```python\n(.*?)```", GUIDE, re.DOTALL)[1], names)
+    strategy = yaml.safe_load(re.search(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)[1])["strategy"]
+    job = fedjob.Job.from_tables(FILES, formula="ill ~ arm").replace(strategy=strategy)
+
+    report = job.run().report()
+
+    assert list(report.models) == ["short", "older", "all ages", "blood pressure"]
+    for name, model in report.models.items():
+        assert estimates(model) == estimates(names["report"].models[name])
+    with pytest.raises(fedjob.ManifestError, match="whose order a cluster loses"):
+        job.replace(strategy={"parameters": {"models": {"short": "ill ~ arm"}}}).run()
