@@ -43,9 +43,18 @@ def contents(survey: TableSurvey) -> Iterator[str]:
         yield f"site {site.name}: {site.summary.rows} {use}"
     for label in _labels(survey):
         yield f"label {_column(label)}"
-    for column in by_column(survey.sites).values():
+    for column in _columns(survey).values():
         if not is_left_out(column):
             yield f"column {_column(column)}"
+
+
+def _columns(survey: TableSurvey) -> dict[str, BySite]:
+    """Return the columns by key, without their gaps if these include the rows in which a column is merely unused."""
+    columns = dict(by_column(survey.sites))
+    if any(site.summary.design.has_several_samples for site in survey.sites):
+        for key, column in columns.items():
+            columns[key] = {site: summary.model_copy(update={"missing": 0}) for site, summary in column.items()}
+    return columns
 
 
 def _example_contents(survey: TableSurvey) -> Iterator[str]:
@@ -71,7 +80,7 @@ def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
         rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
         if survey.basis is Basis.MANIFEST:
             return rows  # only the first count is known
-    for column in (*_labels(survey), *by_column(survey.sites).values()):
+    for column in (*_labels(survey), *_columns(survey).values()):
         if not is_left_out(column):
             cells = {site: _content({site: part}) for site, part in column.items()}
             rows.append({"column name": name_of(column), **cells, "all sites": _content(column)})

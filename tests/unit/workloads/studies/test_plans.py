@@ -73,6 +73,13 @@ def test_each_method_has_the_result_that_it_has_alone():
         assert figures(model.result, by="smoker") == figures(studied(table, **main | own), by="smoker"), model.name
 
 
+def test_table_one_describes_another_models_factor_by_its_levels():
+    plan = studied(trial(), "ill ~ arm", describe="grade", models={"adjusted": "ill ~ arm + factor(grade)"})
+
+    grade = plan.baseline.characteristics[-1]
+    assert (grade.levels, sum(grade.overall.counts)) == (("1", "2", "3"), 240)
+
+
 def test_a_model_that_fails_keeps_its_place_and_loses_no_other():
     models = {"nobody": {"subset": "age > 200"}, "short": "ill ~ 1", "only cases": {"subset": "ill == 1"}}
 

@@ -19,8 +19,19 @@ def factor_columns(selection: Selection) -> frozenset[str]:
     return selection.categorical.union(filter(None, keys))
 
 
+def factors_by_model(selections: Mapping[str, Selection]) -> dict[str, frozenset[str]]:
+    """Return the factors of each model. A column that one only describes is a factor if it is one in any other."""
+    categorical = {key for selection in selections.values() for key in selection.categorical}
+    factors = {}
+    for name, selection in selections.items():
+        described = {key for node in selection.described if node.kind == "Column" for key in node.columns}
+        modelled = {key for node in selection.required for key in node.columns}
+        factors[name] = factor_columns(selection) | (categorical & (described - modelled))
+    return factors
+
+
 def factors_of_others(selections: Mapping[str, Selection]) -> dict[str, frozenset[str]]:
     """Return, for each model, the columns that only other models take as factors."""
-    own = {name: factor_columns(selection) for name, selection in selections.items()}
+    own = factors_by_model(selections)
     of_any = frozenset[str]().union(*own.values())
     return {name: of_any - keys for name, keys in own.items()}

@@ -53,7 +53,7 @@ from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Out
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_workloads._studies.consent.rules import refused_in
 from fedjob_workloads._studies.design.evaluation import site_column
-from fedjob_workloads._studies.design.factors import factor_columns, factors_of_others
+from fedjob_workloads._studies.design.factors import factors_by_model, factors_of_others
 from fedjob_workloads._studies.design.model_frame import Consent, Family, Frame, model_frame
 from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
@@ -223,9 +223,10 @@ class StudyTable(SiteTable):
     def _factors(self, declared: Wanted) -> dict[str, frozenset[str]]:
         """Return, for each model, the columns that it reads as categories, even if they have only numbers."""
         by_model = {}
+        own_factors = factors_by_model(self._named)
         for name, of_others in factors_of_others(self._named).items():
             named = self._named[name]
-            factors = factor_columns(named)
+            factors = own_factors[name]
             # In "ill ~ dose" with `by: dose`, the model must get a slope, although Table 1 needs the levels. So such a
             # column is not forced to be a category. With a dot, every column but the outcome may be such a term.
             if named.parameters.has_dot:
