@@ -45,7 +45,9 @@ def _parameter(name: str, field: dict[str, Any], is_required: bool) -> str:  # n
     default = field.get("default")
     if isinstance(default, bool):
         return f"{code(name)} {str(default).lower()}"
-    return f"{code(name)} " + ("**required**" if is_required else "-" if default in (None, []) else f"{default:g}")
+    if isinstance(default, str):
+        return f"{code(name)} {default}"
+    return f"{code(name)} " + ("**required**" if is_required else "-" if default in (None, [], {}) else f"{default:g}")
 
 
 def _range(field: dict[str, Any]) -> str:
