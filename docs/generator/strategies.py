@@ -53,6 +53,8 @@ def _parameter(name: str, field: dict[str, Any], is_required: bool) -> str:  # n
 def _range(field: dict[str, Any]) -> str:
     """Return the range of a parameter in words, after "must be"."""
     field = field | field.get("anyOf", [{}])[0]
+    if "$ref" in field or field["type"] == "object":
+        return "a mapping"
     if plain := {"boolean": "true or false", "string": "a text", "array": "a list"}.get(field["type"]):
         return plain
     words = {
