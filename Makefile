@@ -311,7 +311,7 @@ $(LOWEST)/.dev: requirements/lowest.txt $(PROJECTS)
 .cache/r/bin/Rscript:
 	@test -n "$(MAMBA)" || { echo "R comes from conda-forge; install micromamba, or call make with RSCRIPT=/path/to/Rscript"; exit 1; }
 	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/r" --override-channels --channel conda-forge r-base=4 \
-	  r-cmprsk r-gmm r-haven r-jsonlite r-lme4 r-marginaleffects r-mass r-mets r-proc r-reticulate r-sandwich r-survey r-survival
+	  r-cmprsk r-gmm r-haven r-jsonlite r-lme4 r-marginaleffects r-mass r-mets r-numderiv r-proc r-reticulate r-sandwich r-survey r-survival
 
 .cache/postgres/bin/initdb:
 	@test -n "$(MAMBA)" || { echo "PostgreSQL comes from conda-forge; install micromamba, or call make with POSTGRES=/folder/of/initdb"; exit 1; }

@@ -49,9 +49,14 @@ nav:
     - Regression: studies/regression.md
     - Formulas: studies/formulas.md
     - Survival analysis: studies/survival.md
+    - Competing risks: studies/competing-risks.md
+    - Several models in one plan: studies/plans.md
+    - Adjusted risks and subgroups: studies/effects.md
+    - Propensity weights: studies/propensity.md
     - From R: studies/from-r.md
     - Site effects and mixed models: studies/site-effects.md
   - Predicting:
+    - Risk models and validation: studies/risk-models.md
     - Prediction models: studies/prediction.md
     - Boosted trees: studies/trees.md
     - Applying and exporting a model: studies/applying.md
@@ -59,6 +64,7 @@ nav:
     - Training local models: studies/local-training.md
   - Results:
     - The report: studies/report.md
+    - The report of a plan: studies/report-plans.md
     - Exporting results: studies/report-data.md
     - Small cells: studies/small-cells.md
 - Training:
@@ -120,6 +126,7 @@ nav:
   - Projects:
     - Running analyses in a project: consortium/projects.md
     - The rules of a project: consortium/project-rules.md
+    - What each method discloses: consortium/study-methods.md
     - Approving a project: consortium/project-site.md
     - The steward's page: consortium/steward-page.md
     - Cohorts, databases and withdrawals: consortium/cohorts.md

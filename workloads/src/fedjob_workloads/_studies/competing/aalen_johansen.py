@@ -27,7 +27,7 @@ def cumulative_incidence(times: Floats, own: Floats, other: Floats, at_risk: Flo
     has_event = own + other > 0
     times, own, other, at_risk = np.stack([times, own, other, at_risk])[:, has_event]
     ended = own + other
-    free = np.cumprod(1 - ended / at_risk)
+    free = np.cumprod(1 - ended / at_risk, dtype=np.float64)
     free_before = before(free, 1.0)
     steps = free_before * own / at_risk
     incidence = np.cumsum(steps)

@@ -20,7 +20,7 @@ from fedjob_workloads._studies.survival.kaplan_meier import excess_test
 def gray_test(name: str, own: Floats, other: Floats, at_risk: Floats) -> HypothesisTest | None:
     """Compare the groups, given their events of this cause and the other; ``None`` if the events allow no test."""
     own, other, at_risk = np.stack([own, other, at_risk])[:, :, at_risk.any(axis=0)]
-    free = np.cumprod(1 - _ratio(own + other, at_risk), axis=1)
+    free = np.cumprod(1 - _ratio(own + other, at_risk), axis=1, dtype=np.float64)
     free_before = before(free, 1.0)
     sizes = _ratio(at_risk, free_before)
     exposed = sizes * (1 - before(np.cumsum(_ratio(own, sizes), axis=1), 0.0))

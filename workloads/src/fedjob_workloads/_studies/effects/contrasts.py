@@ -35,7 +35,7 @@ class Fitted:
 
     @cached_property
     def _from_units(self) -> Floats:
-        return np.linalg.inv(self.design.to_units)
+        return np.linalg.inv(self.design.to_units).astype(np.float64)
 
     @cached_property
     def coefficients(self) -> Floats:

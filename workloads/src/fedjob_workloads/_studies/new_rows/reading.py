@@ -56,7 +56,7 @@ def predict_table(
     except FormulaError as error:
         raise DataError(f"{table.source}: {error}") from None
     ids = {"id": table.verbatim} if table.verbatim else {}
-    return PredictedColumns(columns=ids | answer.columns, notes=[*answer.notes, *table.notes])
+    return PredictedColumns(columns={**ids, **answer.columns}, notes=[*answer.notes, *table.notes])
 
 
 def _needed_keys(equation: Equation) -> frozenset[str]:

@@ -4,7 +4,6 @@ The records of methods are *extra* fields, in plain JSON, so that a method needs
 """
 
 from enum import StrEnum
-from typing import Self
 
 from pydantic import ConfigDict, Field
 from typing_extensions import override
@@ -63,7 +62,7 @@ class Paper(Report):
     """True for a further model of a plan."""
 
     @classmethod
-    def of(cls, report: Report) -> Self:
+    def of(cls, report: Report) -> "Paper":
         """Return a report as a paper. One that an earlier release has pickled is a plain `Report`."""
         return report if isinstance(report, cls) else cls.model_construct(**dict(report))
 

@@ -58,7 +58,7 @@ def _effective_size(weights: Floats, patients: Any) -> float:
         return 0.0
     weights = weights / weights.max()
     if patients is not None:
-        weights = np.bincount(np.unique(patients, return_inverse=True)[1], weights)
+        weights = np.bincount(np.unique(patients, return_inverse=True)[1], weights).astype(np.float64)
     return float(weights.sum() ** 2 / (weights @ weights))
 
 

@@ -111,7 +111,7 @@ class RegressionSection(Section):
         """The main effects. Without an intercept or a baseline, a term alone would compare nothing."""
         if not self._has_intercept_or_baseline:
             return []
-        main_effects = [term for term in self.view.formula.terms if len(term) == 1]
+        main_effects: list[Term] = [term for term in self.view.formula.terms if len(term) == 1]
         if self.view.parameters.has_table_one:
             return main_effects
         # Without Table 1, the report can show only the crude estimate of `by`. The others would be most of the fits.

@@ -78,7 +78,7 @@ def survival_at_events(counts: Memory) -> tuple[Floats, Floats]:
         return np.cumprod(1 - events / at_risk), np.sqrt(np.cumsum(events / (at_risk * survivors)))
     hazards = counts["weighted-events"][has_event] / counts["weighted-at-risk"][has_event]
     log_variance = np.where(has_survivors, counts["log-variance"][has_event], np.nan)
-    return np.cumprod(np.where(has_survivors, 1 - hazards, 0)), np.sqrt(log_variance)
+    return np.cumprod(np.where(has_survivors, 1 - hazards, 0), dtype=np.float64), np.sqrt(log_variance)
 
 
 def log_rank(name: str, events: Floats, at_risk: Floats) -> HypothesisTest | None:

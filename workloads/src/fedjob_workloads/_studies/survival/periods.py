@@ -75,7 +75,7 @@ class PeriodLikelihood(Likelihood):
     @override
     def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
         joint = super().ask(parameters, interim)
-        sums = {}
+        sums: dict[str, Any] = {}
         for name, likelihood, positions in self._periods:
             own = likelihood.ask(parameters[positions], within(interim, name))
             sums |= prefixed(name, _without_derivatives(own))
@@ -85,7 +85,7 @@ class PeriodLikelihood(Likelihood):
 
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
-        sums = {}
+        sums: dict[str, Any] = {}
         parts = []
         for name, likelihood, positions in self._periods:
             own = likelihood.contribute(parameters[positions], within(interim, name), frame)
@@ -97,7 +97,7 @@ class PeriodLikelihood(Likelihood):
     @override
     def combine(self, parameters: Floats, interim: Memory, totals: Memory) -> Derivatives | Memory:
         parts = []
-        after = {}
+        after: dict[str, Any] = {}
         for name, likelihood, positions in self._periods:
             # The rows' derivatives are in the joint totals, so each period adds only those of its events.
             size = len(positions)
