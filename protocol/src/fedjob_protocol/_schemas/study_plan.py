@@ -15,6 +15,7 @@ from pydantic import ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._formula.parser import parse
+from fedjob_protocol._formula.terms import expand
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_validation import spelt_out
 from fedjob_protocol.wire import Line, Message
@@ -88,10 +89,8 @@ def resolved_settings(main: Mapping[str, Any], own: Mapping[str, Any], without: 
     """Return all settings of a further model, given the main one's and its own, with trees for their expressions."""
     dropped = {"models", "describe", *without}
     dropped.update(detail for name, detail in _DETAILS.items() if name in without)
-    main_outcome = main["formula"].arguments[0]
+    dropped |= _OF_OUTCOME - _kept_of_outcome(main["formula"], own, without)
     outcome = own.get("formula", main["formula"]).arguments[0]
-    if outcome.key != main_outcome.key:
-        dropped |= _OF_OUTCOME
     has_given_coefficients = "validation" in main and main["validation"].coefficients
     if "formula" in own and has_given_coefficients:
         dropped.add("validation")
@@ -102,6 +101,22 @@ def resolved_settings(main: Mapping[str, Any], own: Mapping[str, Any], without: 
     if "subset" in inherited and "subset" in own:
         settings["subset"] = _both(inherited["subset"], own["subset"])
     return settings
+
+
+def _kept_of_outcome(main: Node, own: Mapping[str, Any], without: Collection[str]) -> frozenset[str]:
+    """Return those of the main outcome's settings that hold for a further model's outcome too.
+
+    ``Surv(days - 30, status)`` has the event of ``Surv(days, status)``. If it lost ``positive: 0``, it would count the
+    censored rows instead.
+    """
+    further = own.get("formula", main)
+    if further.arguments[0].key == main.arguments[0].key:
+        return _OF_OUTCOME
+    first, second = expand(main), expand(further)
+    defines_own_event = "positive" in (*own, *without) or own.get("model") == "ordinal"
+    if first.outcome.key != second.outcome.key or defines_own_event:
+        return frozenset()
+    return frozenset({"positive", "competing", "model"} if first.time and second.time else {"positive"})
 
 
 def _both(first: Node, second: Node) -> Node:
