@@ -145,7 +145,7 @@ def test_delayed_entry_has_the_incidence_and_the_clustered_hazards_of_r(tmp_path
     rows <- transform(read.csv("rows.csv"), state = factor(state))
     curves <- summary(survfit(Surv(came, left, state) ~ arm, rows, id = seq_along(arm)), times = 300)
     cox <- coxph(Surv(came, left, state == "death") ~ arm + age, rows, cluster = family)
-    list(risks = curves$pstate[, 2], errors = curves$std.err[, 2], hazards = cbind(coef(cox), sqrt(diag(vcov(cox)))))
+    list(risks = curves$pstate[, 2], hazards = cbind(coef(cox), sqrt(diag(vcov(cox)))))
     """
     reference = run_r(code, tmp_path)
     formula = "Surv(came, left, state) ~ arm + age + cluster(family)"
@@ -153,4 +153,4 @@ def test_delayed_entry_has_the_incidence_and_the_clustered_hazards_of_r(tmp_path
     assert_close([each.estimate for each in death.stated], reference["risks"])
     assert_close(estimates(each.effect for each in death.hazards), reference["hazards"])
     # Only without delayed entry is the delta method the same as R's jackknife.
-    assert [each.standard_error for each in death.stated] == pytest.approx(reference["errors"], rel=0.03)
+    assert [each.standard_error for each in death.stated] == [None, None]

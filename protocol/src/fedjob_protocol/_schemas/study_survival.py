@@ -60,7 +60,7 @@ class IncidencePoint(Answer):
 
     time: float
     estimate: float
-    standard_error: float
+    standard_error: float | None = None
     low: float | None = None
     high: float | None = None
 

@@ -106,8 +106,8 @@ class CompetingSection(Section):
             yield "the cumulative incidence and Gray's test ignore strata and clusters"
         if formula.start:
             yield (
-                "with Surv(start, stop, event), there is no Gray's test, and the cumulative incidence assumes that no "
-                "patient has several events; its errors, by the delta method, differ a little from those of R's survfit"
+                "with Surv(start, stop, event), there is no Gray's test, and the cumulative incidence has no "
+                "standard errors or intervals; it assumes that no patient has several events"
             )
         elif len(self._table.levels) > 1 and not all(cause.gray for cause in self._results):
             yield "a cause has no Gray's test: at none of its events can two groups be compared"
@@ -182,6 +182,8 @@ class CompetingSection(Section):
         stated: list[ProbabilityAt] = []
         for group, level in enumerate(self._table.levels or (None,)):
             curve = cumulative_incidence(self._table.times, own[group], other[group], at_risk[group])
+            if self.view.formula.start:  # the jackknife of survfit then needs each patient's history, and not counts
+                curve = curve._replace(errors=np.full_like(curve.errors, np.nan))
             at_ticks = tuple(map(int, counts["at-ticks"][group]))
             points = tuple(self._points(curve))
             curves.append(IncidenceCurve(group=level, events=int(own[group].sum()), points=points, at_risk=at_ticks))

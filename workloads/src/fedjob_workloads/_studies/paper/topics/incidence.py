@@ -44,6 +44,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     groups = CurveGroups(words, report)
     records: dict[RecordList, list[Answer]] = {_CURVES: [], _STATED: [], _TESTS: []}
     exhibits: list[Exhibit] = []
+    intervals = "" if words.formula.start else ", with pointwise 95 % confidence intervals"
     for figure, cause in zip(("incidence", "incidence-competing"), risks.causes, strict=True):
         name = words.outcome_values(cause.levels, " or ")
         subject = f"Cumulative incidence of {cause_title(cause, words)}"
@@ -55,7 +56,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
             ]
             chart = Chart(
                 name=figure,
-                caption=f"{subject}: {_METHOD} estimates, with pointwise 95 % confidence intervals.",
+                caption=f"{subject}: {_METHOD} estimates{intervals}.",
                 x_label=words.time_axis,
                 y_label="Cumulative incidence",
                 series=tuple(_series(curve, risks.ticks, groups) for curve in curves),
