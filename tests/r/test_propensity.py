@@ -22,6 +22,7 @@ MODELS = [
     ("cox", "Surv(days, died) ~ treat"),
     ("cox", "Surv(months, died) ~ treat + age + strata(stage) + cluster(family)"),
     ("cox", "Surv(months, died) ~ treat + strata(.site)"),
+    ("linear", "pressure ~ treat * age + stage"),
 ]
 CASES = [(*model, estimand) for model, estimand in product(MODELS, ESTIMANDS)]
 QUITTING = (
@@ -75,6 +76,18 @@ lapply(jsonlite::read_json("cases.json"), function(case) {
   both <- gmm::evalGmm(moments, moments(start), t0 = start, tetw = start, gradv = slopes, vcov = "iid")
   errors <- sqrt(diag(vcov(both))[own] / colSums(x^2))
   shared <- !(grepl("centre", case$formula) & grepl("centre|Intercept", colnames(x)))
+  if (all(shared)) {
+    population <- switch(case$estimand, ATE = 1 + 0 * a, ATT = a, ATO = w)
+    under <- lapply(0:1, function(arm) model.matrix(formula, replace(rows, all.vars(propensity)[1], arm)))
+    offsets <- if (is.null(fit$offset)) 0 else fit$offset
+    standardise <- function(b) {
+      means <- sapply(under, function(x) weighted.mean(kind$linkinv(drop(x %*% b) + offsets), population))
+      c(means, diff(means), diff(log(means)))
+    }
+    by_change <- t(t(numDeriv::jacobian(standardise, coef(fit))) / sqrt(colSums(x^2)))
+    spreads <- sqrt(diag(by_change %*% vcov(both)[own, own] %*% t(by_change)))
+    found$standardised <- plain(rbind(standardise(coef(fit)), spreads))
+  }
   c(found, list(estimates = plain(coef(fit)[shared]), errors = plain(errors[shared])))
 })
 """
@@ -105,6 +118,11 @@ def compare(table, case, propensity, expected):
     ours = effects(result).values()
     assert [effect.estimate for effect in ours] == pytest.approx(expected["estimates"], rel=1e-6)
     assert [effect.standard_error for effect in ours] == pytest.approx(expected["errors"], rel=1e-6)
+    if model != "cox" and "strata" not in formula:
+        (overall,) = result.effects.overall
+        standardised = (*overall.means, *overall.differences, *overall.log_ratios)
+        figures = [figure for each in standardised for figure in (each.estimate, each.standard_error)]
+        assert figures == pytest.approx(expected["standardised"], rel=1e-6)
 
     stored = result.propensity
     assert [each.effect.estimate for each in stored.coefficients] == pytest.approx(expected["treatment"], rel=1e-6)

@@ -11,6 +11,7 @@ from tests.r.rscript import run_r
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.risk_models import measures, predictions
+from tests.unit.workloads.studies.trials import uneven_trial
 
 SPLINE = "ns(age, knots = c(45, 60), Boundary.knots = c(30, 80))"
 TERMS = f"{SPLINE} + arm * stage + smoker * log(crp) + factor(grade)"
@@ -174,3 +175,19 @@ def test_the_sites_of_nhefs_are_left_out_as_in_r(tmp_path):
     for site, expected in run_r(code, tmp_path).items():
         assert_equal(measures(report, site), expected)
     assert measures(report, "north")["observedOverExpected"]["estimate"] == pytest.approx(1.33988374)
+
+
+def test_a_mixed_model_predicts_as_lme4_does_without_random_effects(tmp_path):
+    table = uneven_trial()
+    table.to_csv(tmp_path / "d.csv", index=False)
+    code = """
+    library(lme4); d <- read.csv("d.csv"); tight <- list(rhoend = 1e-12)
+    fits <- list(
+      pressure = lmer(pressure ~ arm + log(crp) + (1 | centre), d, control = lmerControl("bobyqa", optCtrl = tight)),
+      ill = glmer(ill ~ arm + log(crp) + (1 | centre), d, binomial, nAGQ = 25,
+        control = glmerControl("bobyqa", optCtrl = tight, tolPwrss = 1e-13)))
+    lapply(fits, function(fit) unname(predict(fit, d, re.form = NA, type = "response")))
+    """
+    for outcome, expected in run_r(code, tmp_path).items():
+        report = paper(table, f"{outcome} ~ arm + log(crp) + (1 | .site)")
+        assert predictions(report, table).columns["prediction"] == pytest.approx(expected, rel=1e-6)

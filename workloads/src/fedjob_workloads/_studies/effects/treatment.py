@@ -1,6 +1,6 @@
 """Find the *arms* of the treatment that ``effect`` names and its subgroups, and give all rows of a site one arm.
 
-A factor's arms are its levels. For a number, one round of sums tells whether it has only 0 and 1. Otherwise it is
+A factor's arms are its levels. For a number, one round of sums tells whether it is coded 0/1 or 1/2. If not, it is
 *measured*, and two round values around its mean are compared, such as the ages 50 and 60. Adding 1 to each patient's
 own value would be no alternative: the sums would then count the patients just below each threshold of the formula.
 
@@ -22,7 +22,6 @@ from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._schemas.study_effects import containing, follows_from
 from fedjob_protocol._tables.keys import is_number, value_key
-from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -34,6 +33,7 @@ TREATMENT: Final = "arms"
 MAX_ARMS: Final = 20
 MAX_CELLS: Final = 120
 """Arms times subgroups. Each takes about 400 bytes of the results."""
+_CODINGS: Final = ((0, 1), (1, 2))
 
 
 @dataclass(frozen=True)
@@ -103,14 +103,17 @@ class Treatment(Task):
         if variable not in self.numbers:
             return self.view.level_rows.get(variable.key, {})
         total, squares = self._moments(variable)
-        if total != squares or total % 1:
-            return {}
-        sizes = {NO: self.view.rows - int(total), YES: int(total)}
-        return {level: rows for level, rows in sizes.items() if rows}
+        rows = self.view.rows
+        for low, high in _CODINGS:
+            # This is the sum of (x - low) (x - high), to which any other whole number would add.
+            if squares - (low + high) * total + low * high * rows == 0 and not total % 1:
+                sizes = {str(low): high * rows - int(total), str(high): int(total) - low * rows}
+                return {level: size for level, size in sizes.items() if size}
+        return {}
 
     @property
     def is_measured(self) -> bool:
-        """True if the treatment has other numbers than 0 and 1."""
+        """True if the treatment is a number that is coded neither by 0 and 1 nor by 1 and 2."""
         return self.variable in self.numbers and not self.sizes(self.variable)
 
     @cached_property

@@ -1,6 +1,6 @@
 """Compare the effect of the exposure across the models of a plan, in one table and in forest plots.
 
-A model's *exposure* is its ``effect``, or else its ``by``, or else the first term of the main model. All figures come
+A model's *exposure* is its ``effect``, or else its own ``by``, or else that of the main model. All figures come
 from the models' finished reports, so the overview shows nothing that these hide.
 """
 
@@ -51,7 +51,9 @@ def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple
 
 def _exposure(words: Wording, main: Wording) -> str:
     first_term = label(main.formula.terms[0]) if main.formula.terms else ""
-    return words.names.shown(words.settings.effect or words.by or main.by or first_term)
+    own_by = words.by if words.by != main.by else None
+    weighted = main.settings.effect if main.settings.propensity else None  # a default, and so not inherited
+    return words.names.shown(words.settings.effect or own_by or weighted or main.by or first_term)
 
 
 def _estimates(paper: Paper, words: Wording, exposure: str) -> Iterator[dict[str, Any]]:
@@ -63,7 +65,8 @@ def _estimates(paper: Paper, words: Wording, exposure: str) -> Iterator[dict[str
         if name_key(term.column or "") != name_key(exposure) or not _is_whole_effect(term, words):
             continue
         if not marginal or (paper.ratio and term.column not in paper.conditions):
-            yield _of_coefficient(term, paper)
+            span = {"condition": "over all periods"} if words.settings.periods else {}
+            yield _of_coefficient(term, paper) | span
     for record in marginal:
         yield _of_marginal_effect(record, words, exposure)
 

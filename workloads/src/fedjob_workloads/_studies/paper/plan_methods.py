@@ -7,15 +7,16 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from fedjob_operator._report.methods.phrases import counted
+from fedjob_protocol._schemas.study_parameters import FINE_GRAY
 from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_workloads._studies.paper.assembly import Analysis
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.methods import model_sentences
+from fedjob_workloads._studies.paper.passages import stored_records
 
 _SETTINGS: Final = {
     "subset": "a subset",
     "propensity": "propensity weights",
-    "effect": "marginal effects",
     "competing": "competing events",
     "times": "estimates at stated times",
     "periods": "periods",
@@ -24,6 +25,15 @@ _SETTINGS: Final = {
     "time_grid": "rounded times",
 }
 """The settings whose absence no sentence states."""
+_RESULTS: Final = {
+    "effects": "marginal effects",
+    "adjusted_survival": "adjusted curves",
+    "subgroups": "effects in subgroups",
+    "splines": "splines",
+    "gray_tests": "Gray's test",
+    "stratified_log_rank": "the stratified log-rank test",
+}
+"""Likewise the lists of records. A model can lack these although it has the same settings."""
 
 
 def further_methods(models: Mapping[str, Paper], analyses: Mapping[str, Analysis]) -> Iterator[str]:
@@ -43,7 +53,8 @@ def further_methods(models: Mapping[str, Paper], analyses: Mapping[str, Analysis
         new = [sentence for sentence in sentences[name] if sentence not in sentences[base]]
         opening = f"The model “{name}” followed {'the main model' if base == MAIN else f'“{base}”'}"
         if dropped := list(_dropped(analyses[base], analyses[name])):
-            opening += f" without {' or '.join(dropped)}"
+            *others, last = dropped
+            opening += f" without {', '.join(others)} or {last}" if others else f" without {last}"
         yield " ".join([f"{opening}, except as follows." if new else f"{opening}.", *new])
         earlier.append(name)
 
@@ -52,6 +63,11 @@ def _dropped(base: Analysis, model: Analysis) -> Iterator[str]:
     for setting, phrase in _SETTINGS.items():
         if getattr(base.words.settings, setting) and not getattr(model.words.settings, setting):
             yield phrase
+    for attribute, phrase in _RESULTS.items():
+        if stored_records(base.paper, attribute) and not stored_records(model.paper, attribute):
+            yield phrase
+    if base.words.settings.model == FINE_GRAY and model.words.settings.model != FINE_GRAY:
+        yield "the Fine\N{EN DASH}Gray model"
     if base.paper.survival and not model.paper.survival:
         yield "Kaplan\N{EN DASH}Meier curves"
     elif base.paper.log_rank and not model.paper.log_rank:

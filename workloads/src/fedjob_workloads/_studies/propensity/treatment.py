@@ -11,14 +11,20 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+import numpy as np
+
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.terms import Formula, label
-from fedjob_protocol._formula.tree import SITE, FormulaError
+from fedjob_protocol._formula.tree import SITE, FormulaError, Node
+from fedjob_protocol._schemas.study_effects import containing, follows_from
+from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.strategies._diagnostics import SEPARATED
+from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import Outcome
+from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmLikelihood
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
@@ -81,6 +87,7 @@ class TreatmentModel:
     def tasks(self) -> Mapping[str, Task]:
         """Return the next task."""
         if not self.view.is_done(TREATMENT_DESIGN):
+            self._check_treated_arm()
             return {TREATMENT_DESIGN: self.standardisation}
         return {TREATMENT: self._fit}
 
@@ -103,3 +110,27 @@ class TreatmentModel:
             raise AlgorithmError(f"{problem}, so the arms cannot be compared; remove any term that follows from it")
         if not self.estimates.has_converged:
             raise AlgorithmError(f"propensity: {NOT_CONVERGED}; look for extreme values, or use fewer terms")
+
+    def _check_treated_arm(self) -> None:
+        """Refuse ATT if the formula takes the treated arm for its reference: that is the effect in its controls."""
+        if self.view.parameters.estimand != "ATT":
+            return
+        _, treated = self.arms.levels
+        treatment = self.formula.outcome
+        for variable in containing(treatment, self.view.formula.variables):
+            if follows_from(variable, treatment) and self._reverses_arms(variable):
+                problem = f"{self.name}={treated} counts as treated for ATT, but is the reference of {variable.text}"
+                remedy = "name the untreated value in data.parameters.reference, or use one derived column in both"
+                raise FormulaError(f"{problem}; {remedy}")
+
+    def _reverses_arms(self, variable: Node) -> bool:
+        """Return whether a function of the treatment alone puts the treated arm first."""
+        treatment = self.formula.outcome
+        keys = tuple(map(value_key, self.arms.levels))
+        both = Values(np.arange(2.0), "Category", keys, is_worded=treatment.key in self.view.worded)
+        values = evaluate(variable, {}, {treatment.key: both})
+        if variable.key in self.view.level_rows:
+            untreated, treated = values.positions(variable, self.view.levels(variable))
+        else:
+            untreated, treated = values.numbers(variable)
+        return bool(treated < untreated)

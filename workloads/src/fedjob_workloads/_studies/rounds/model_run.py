@@ -68,7 +68,11 @@ class ModelRun:
         view = View(self.census, self.memories)
         tasks: dict[str, Task] = {}
         for section in self.sections:
-            tasks.update(section(view).tasks())  # two sections may need the same task
+            for name, task in section(view).tasks().items():
+                # Two sections may need the same task, but two tasks must not share a memory.
+                if type(tasks.get(name, task)) is not type(task):
+                    raise TypeError(f"{section.__name__} and an earlier section have different tasks named {name!r}")
+                tasks[name] = task
         for name, task in tasks.items():
             if not view.is_done(name):
                 memory = view.memory(name)

@@ -93,6 +93,10 @@ class PropensitySection(Section):
         if names := [term_name(each.parts) for each in self._balance if abs(each.difference_after or 0) > IMBALANCED]:
             problem = f"the weighted arms differ by more than {IMBALANCED} standard deviations in {shortened(names, 6)}"
             yield f"{problem}, so confounding remains; add splines or interactions to propensity, or use ATO"
+        by = self.view.selection.by
+        if self.view.formula.time and by and by.columns != treatment.formula.outcome.columns:
+            problem = f"the weights balance the arms of {treatment.name}, so curves by {by.text} remain confounded"
+            yield f"{problem}; set by to the treatment"
         yield from self._size_warnings()
 
     @override

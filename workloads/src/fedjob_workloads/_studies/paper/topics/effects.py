@@ -19,6 +19,7 @@ from fedjob_workloads._studies.paper.treatment_effects import (
     missing_legend,
     risk_figures,
 )
+from fedjob_workloads._studies.paper.weighted_arms import arm_titles
 from fedjob_workloads._studies.paper.wording import Wording
 
 
@@ -112,7 +113,7 @@ def _table(shown: ShownEffects, figures: list[ArmFigure]) -> TextTable:
         compared = arms[figure.level] + ("" if figure.reference is None else f" vs {arms[figure.reference]}")
         cells = (shown.heading(figure.measure), compared, shown.text(figure), p_text(figure.p))
         rows.append(table_row(*cells, is_indented=time is not None))
-    population = _POPULATIONS[words.settings.estimand]
+    population = _population(words)
     return TextTable(
         caption=f"Standardised {shown.quantity}s by {shown.treatment}",
         columns=("Measure", "Group", "Estimate (95 % CI)", "p"),
@@ -121,6 +122,14 @@ def _table(shown: ShownEffects, figures: list[ArmFigure]) -> TextTable:
         text_columns=2,
         is_printed=True,
     )
+
+
+def _population(words: Wording) -> str:
+    population = _POPULATIONS[words.settings.estimand]
+    if words.settings.estimand == "ATT" and words.result.propensity:  # the alphabet may have chosen that arm
+        _, treated = arm_titles(words, words.result.propensity)
+        return f"{population} ({treated})"
+    return population
 
 
 def _curves(shown: ShownEffects) -> Iterator[list[AdjustedPoint]]:
@@ -159,7 +168,7 @@ def _methods(shown: ShownEffects) -> Iterator[str]:
     offsets = " and its own offset" if words.formula.offsets else ""
     yield (
         f"For standardised estimates, each row was predicted with {shown.treatment} set to {values}{offsets}, "
-        f"and the predictions were averaged over {_POPULATIONS[words.settings.estimand]}."
+        f"and the predictions were averaged over {_population(words)}."
     )
     baseline = ", and allow for the estimated baseline hazard" if words.is_survival else ""
     yield f"The errors of standardised estimates are from the delta method with the covariates fixed{baseline}."

@@ -50,6 +50,8 @@ def _notes(words: Wording, equation: Equation) -> Iterator[str]:
         yield f"each risk is that of {words.event} by the stated {words.time}"
     elif equation.model == "logistic":
         yield f"each prediction is the probability of {words.event}"
+    if equation.baselines and equation.strata:
+        yield "a risk is too low if the follow-up of its stratum ended before the stated time, which is not checked"
     if words.settings.subset:
         yield f"the model was fitted to rows with {words.settings.subset.text}; new rows are not checked for that"
     if words.formula.has_random_intercept:
