@@ -69,6 +69,14 @@ def assert_same(records, expected, **selected):
             "exact(f, poisson)",
             "sandwich(fit)",
         ),
+        ("pressure ~ stage * smoker + log(crp) + strata(.site)", {"effect": "stage"}, "lm(f, d)", "vcov(fit)"),
+        ("ill ~ arm * smoker + log(crp) + strata(.site)", {"effect": "arm"}, "exact(f, binomial)", "vcov(fit)"),
+        (
+            "visits ~ arm * smoker + log(crp) + offset(log(years)) + strata(.site) + cluster(family)",
+            {"effect": "arm", "model": "poisson"},
+            "exact(f, poisson)",
+            'vcovCL(fit, d$family, type = "HC0", cadjust = FALSE)',
+        ),
         (
             "stays ~ arm * smoker + log(crp)",
             {"effect": "arm", "model": "negbin"},
@@ -79,13 +87,15 @@ def assert_same(records, expected, **selected):
 )
 def test_standardised_effects_equal_those_of_marginaleffects(formula, settings, fit, errors, tmp_path):
     table = cohort()
+    pooled = formula.removesuffix(" + cluster(family)").replace("strata(.site)", "centre")
     code = f"""
-    d <- na.omit(d); f <- {formula.removesuffix(" + cluster(family)")}; fit <- {fit}; V <- {errors}
+    d <- na.omit(d); d$centre <- factor(d$centre); f <- {pooled}; fit <- {fit}; V <- {errors}
+    shared <- !("centre" %in% all.vars(f) & grepl("Intercept|centre", rownames(V)))
     arm <- "{settings["effect"]}"
     of <- function(rows = d, ...) contrast(fit, variables = arm, vcov = V, newdata = rows, ...)
     smokers <- d[d$smoker == "Yes", ]
     means <- avg_predictions(fit, variables = arm, vcov = V, newdata = d, type = "response", numderiv = STEP)
-    list(V = V, means = pair(means[order(means[[arm]]), ]), difference = of(), subgroup = of(smokers),
+    list(V = V[shared, shared], means = pair(means[order(means[[arm]]), ]), difference = of(), subgroup = of(smokers),
          ratio = ratio(of(comparison = "lnratioavg")),
          link = if (inherits(fit, "glm")) ratio(of(smokers, type = "link")))
     """

@@ -6,7 +6,7 @@ import pytest
 from fedjob_operator._report.document import HIDDEN
 from fedjob_workloads._studies.algorithm import Study
 from tests.unit.workloads.studies.papers import paper
-from tests.unit.workloads.studies.trials import studied, trial
+from tests.unit.workloads.studies.trials import studied, trial, uneven_trial
 
 SPLINE = "ns(age, knots = c(45, 65), Boundary.knots = c(25, 85))"
 
@@ -88,7 +88,8 @@ def test_separation_costs_only_the_effects_that_depend_on_it():
 @pytest.mark.parametrize(
     ("formula", "settings", "reason"),
     [
-        ("ill ~ arm + strata(.site)", {}, "keeps its baseline"),
+        ("Surv(years, ill) ~ arm + strata(.site)", {}, "write .site instead"),
+        ("visits ~ arm + strata(.site)", {"model": "negbin"}, "write .site instead"),
         ("grade ~ arm * smoker", {"model": "ordinal"}, "no single mean"),
         ("Surv(years / 2, years, ill) ~ arm", {}, "followed from time 0"),
         ("Surv(years, stage) ~ arm * smoker", {"positive": "late", "competing": "early"}, "competing"),
@@ -165,3 +166,22 @@ def test_the_risk_of_an_arm_with_few_events_is_hidden(settings):
     report = paper(table, "ill ~ arm + age", effect="arm", **settings)
     assert set(column([*report.means, *report.effects], "reason")) == {HIDDEN}
     assert not report.covariance
+
+
+@pytest.mark.parametrize("settings", [{}, {"robust": True, "subset": "kept == 1"}])
+def test_strata_give_the_risks_of_a_site_factor_although_sites_have_one_outcome_or_no_rows(settings):
+    table = uneven_trial().assign(kept=lambda rows: (rows.centre != 1) * 1)
+    table.loc[table.centre == 4, "ill"] = 1
+    stratified, with_factor = (
+        studied(table, f"ill ~ arm + age + {term}", effect="arm", **settings).effects.overall[0]
+        for term in ("strata(.site)", ".site")
+    )
+    assert stratified.means[0].standard_error > 0
+    for kind in ("means", "differences", "log_ratios"):
+        assert dict(getattr(stratified, kind)[0]) == pytest.approx(dict(getattr(with_factor, kind)[0]))
+
+
+def test_weighted_strata_have_no_risks():
+    effects = studied(trial(100), "ill ~ arm + strata(.site)", propensity="arm ~ age").effects
+    assert not effects.overall[0].means
+    assert "without weights" in effects.reason

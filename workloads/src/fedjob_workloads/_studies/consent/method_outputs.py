@@ -28,6 +28,8 @@ def _effects(facts: StudyAtSite) -> Iterator[str]:
             f"for the effect of {effect}: sums of the columns and predictions as if all had the same treatment, "
             "also in the subgroups that the formula names"
         )
+        if facts.selection.formula.has_site_intercepts:
+            yield "these predictions use this site's own intercept, whose share of their errors is summed too"
 
 
 def _weights(facts: StudyAtSite) -> Iterator[str]:
@@ -86,7 +88,7 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
         content=(
             "The client sets the treatment in all rows, and sends sums of the columns, of the predictions and of "
             "their derivatives. It does so for all rows, and for each level of a factor that interacts with the "
-            "treatment."
+            "treatment. With `strata(.site)`, it predicts with its own intercept, and adds its share of the errors."
         ),
         limits="`strict` applies. Risks from a Cox model need `allowEventTimes` or a wide `timeGrid`.",
         lines=_effects,

@@ -48,6 +48,11 @@ class Fitted:
         size = len(self.design)
         return self._from_units @ self.estimates.covariance[:size, :size] @ self._from_units.T
 
+    @property
+    def is_robust(self) -> bool:
+        """True if the fit has taken the round of the sandwich."""
+        return "variance" in self.memory
+
     def obstacle(self, contrast: Floats) -> str | None:
         """Return why the rows do not determine a contrast, if they do not."""
         estimates = self.estimates

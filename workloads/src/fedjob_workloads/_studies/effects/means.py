@@ -6,6 +6,8 @@ These give errors by the delta method with the covariates fixed, as R's marginal
 
 Each sum is taken for several *groups*: all rows, and then each subgroup. The *shift* of an arm is the mean change of
 the model's p columns from the reference arm. Its product with the coefficients is the effect on the model's scale.
+
+With ``strata(.site)``, each site predicts with its `own_intercept`, and adds that intercept's share of the covariance.
 """
 
 from collections.abc import Mapping
@@ -21,6 +23,7 @@ from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.effects.contrasts import Fitted, compared, not_compared
+from fedjob_workloads._studies.effects.own_intercept import OwnIntercept, own_intercept
 from fedjob_workloads._studies.effects.treatment import Treatment
 from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -52,6 +55,10 @@ class Means(Task):
         if self.family:
             sums["means"] = Sum((groups, arms), about="the sum of the predictions under each arm")
             sums["gradients"] = Sum((groups, arms, size), about="its derivative by each coefficient")
+        if self._has_own_intercepts:
+            sums["intercepts"] = Sum((groups, arms, arms), about="the covariance of those sums through the intercepts")
+            if self.fitted.is_robust:
+                sums["crossed"] = Sum((groups, arms, size), about="that share's covariance with each coefficient")
         return sums
 
     @override
@@ -70,12 +77,38 @@ class Means(Task):
             return {UNDEFINED: 1, DONE: 1}
         return {**totals, DONE: 1}
 
+    @property
+    def _has_own_intercepts(self) -> bool:
+        return self.family is not None and self.treatment.view.formula.has_site_intercepts
+
     def _zeros(self) -> dict[str, Any]:
         return {name: np.zeros(total.shape) for name, total in self.ask(memory={}).items()}
 
     def _sums(self, frame: Frame) -> dict[str, Any]:
+        if not self._has_own_intercepts:
+            return self._predicted(frame, self.family)[0]
+        outcome = self.treatment.view.outcome
+        if own := own_intercept(self.fitted, outcome, frame):
+            return self._with_intercept(frame, own)
+        # An infinite intercept predicts the site's one outcome under every arm, without any error.
+        sums, _ = self._predicted(frame, family=None)
+        sums["means"] += sums["sizes"][:, None] * outcome.values(frame)[0]
+        return sums
+
+    def _with_intercept(self, frame: Frame, own: OwnIntercept) -> dict[str, Any]:
+        sums, by_intercept = self._predicted(frame, self.family, own.value)
+        slopes = by_intercept[:, :, None]
+        sums["gradients"] -= slopes * own.centre
+        sums["intercepts"] = own.variance * slopes * by_intercept[:, None, :]
+        if self.fitted.is_robust:
+            sums["crossed"] = slopes * own.covariance
+        return sums
+
+    def _predicted(self, frame: Frame, family: str | None, intercept: float = 0.0) -> tuple[dict[str, Any], Floats]:
+        """Return the sums at a fixed intercept, and the derivative of ``means`` by that intercept."""
         design = self.fitted.design
         sums = self._zeros()
+        by_intercept = np.zeros((len(sums["sizes"]), len(self.treatment.arms)))
         frames = [self.treatment.assigned(frame, arm) for arm in self.treatment.arms]
         weights = self.weights.population(frame) if self.weights else np.ones(len(frame))
         for rows, reference in design.blocks(frames[0]):
@@ -85,13 +118,14 @@ class Means(Task):
                 x = design.matrix(assigned, rows) if arm else reference
                 if arm:
                     sums["shifts"][:, arm - 1] += members @ (x - reference)
-                if self.family:
-                    predictors = x @ self.fitted.coefficients + design.offset(frame)[rows]
+                if family:
+                    predictors = x @ self.fitted.coefficients + design.offset(frame)[rows] + intercept
                     # With a canonical link, the score of the outcome 0 is minus the mean, whose slope is the weight.
-                    _, scores, slopes = frame.family(self.family).likelihood(predictors, np.zeros(len(x)))
+                    _, scores, slopes = frame.family(family).likelihood(predictors, np.zeros(len(x)))
                     sums["means"][:, arm] -= members @ scores
                     sums["gradients"][:, arm] += (members * slopes) @ x
-        return sums
+                    by_intercept[:, arm] += members @ slopes
+        return sums, by_intercept
 
     def shifts(self, memory: Memory, group: int) -> Floats:
         """Return ``(arms - 1, p)``: the contrast of each arm with the reference in a group."""
@@ -113,4 +147,9 @@ class Means(Task):
         size = memory["sizes"][group]
         gradients = memory["gradients"][group] / size
         covariance = gradients @ self.fitted.covariance @ gradients.T
+        if "intercepts" in memory:
+            covariance += memory["intercepts"][group] / size**2
+        if "crossed" in memory:
+            crossed = memory["crossed"][group] / size @ gradients.T
+            covariance += crossed + crossed.T
         return compared(memory["means"][group] / size, covariance, self.fitted.estimates.degrees_of_freedom)

@@ -121,7 +121,9 @@ class EffectsSection(Section):
             "they would have to allow for the competing events": parameters.competing,
             "with periods, the hazards are not taken as proportional": parameters.periods,
             "with Surv(start, stop, event), a row need not be a patient who is followed from time 0": formula.start,
-            "with strata(.site), each site keeps its baseline; write .site instead": is_stratified_by_site(formula),
+            "with strata(.site), they need a linear, logistic or Poisson model without weights; write .site instead": (
+                is_stratified_by_site(formula) and (model in (COX, NEGATIVE_BINOMIAL) or parameters.propensity)
+            ),
             "they would depend on each site's random intercept; write .site instead": (
                 formula.has_random_intercept and model != "linear"
             ),

@@ -116,7 +116,7 @@ class StudyAnalysis(Analysis):
             required=required,
             optional=_figures(study, lists.OPTIONAL),
             fitted=_figures(alone, lists.FITTED),
-            separable=columns_of(_figures(study, [columns.centred_columns])),
+            separable=columns_of(_figures(study, lists.SEPARABLE)),
             informs_fit=self._informs_fit(study),
             terms=_figures(alone, [columns.model_columns, columns.stratified_columns]),
             measured=measured if seems_linear else None,

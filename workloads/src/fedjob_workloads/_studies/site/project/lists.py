@@ -32,7 +32,10 @@ FITTED: Final[tuple[Listing, ...]] = (
     columns.pairs_of_terms,
     treatment_columns.weighted_pairs,
     columns.stratified_columns,
+    treatment_columns.standardised_within_sites,
     columns.products_with_numbers,
     columns.outcome_in_groups,
 )
 """These are required too, but they belong to the weights and products of one fit, and are judged among themselves."""
+SEPARABLE: Final[tuple[Listing, ...]] = (columns.centred_columns, treatment_columns.standardised_within_sites)
+"""Each site sums these with a factor of its own, so they need their patients without any two sites."""

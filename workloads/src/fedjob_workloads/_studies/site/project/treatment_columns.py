@@ -88,6 +88,12 @@ def standardised_columns(study: CodedStudy) -> Iterator[Figure]:
             yield study.figure(others, crossed(map(study.variables.columns, others)))
 
 
+def standardised_within_sites(study: CodedStudy) -> Iterator[Figure]:
+    """Yield those terms again for ``strata(.site)``, where a site's intercept scales its predictions, even to zero."""
+    if study.formula.has_site_intercepts:
+        yield from standardised_columns(study)
+
+
 def events_by_period(study: CodedStudy) -> Iterator[Figure]:
     """Yield each arm's events up to the end of each period, so that the ends 90 and 91 are compared."""
     settings = study.selection.parameters
