@@ -30,6 +30,7 @@ from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
 from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
+from fedjob_protocol._schemas.study_borrowed import borrowed_variables
 from fedjob_protocol._schemas.study_derived import Derived, Expression, grouping
 from fedjob_protocol._schemas.study_effects import check_effect
 from fedjob_protocol._schemas.study_plan import (
@@ -82,6 +83,7 @@ class StudyParameters(Message):
     """``strategy.parameters`` of Study."""
 
     has_table_one: ClassVar[bool] = True
+    _borrowed: tuple[Node, ...] = ()
 
     derived: Derived = ()  # first, since the expressions below are validated with it
     """Computed columns, each with a `name` and an `expression` that may use the others (Study)."""
@@ -135,7 +137,7 @@ class StudyParameters(Message):
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
-        self.main.check_settings()
+        self._alone().check_settings()
         _ = self.plan  # resolves and checks the further models
         return self
 
@@ -183,9 +185,18 @@ class StudyParameters(Message):
         if formula.time is not None:
             check_validated_times(self.validation, self.times, self.time_grid)
 
-    @cached_property
+    @property
     def main(self) -> "StudyParameters":
-        """The main model alone, with the defaults that follow from its other settings."""
+        """The resolved main model."""
+        return self.plan[MAIN]
+
+    @property
+    def borrowed(self) -> tuple[Node, ...]:
+        """In a resolved main model: the variables of further models that its Table 1 describes too."""
+        return self._borrowed
+
+    def _alone(self) -> "StudyParameters":
+        """Return the main model without the others, and with the defaults that follow from its settings."""
         changes: dict[str, Any] = {"models": ()}
         if self.propensity and (treatment := self.propensity.arguments[0].column_name):
             changes["by"] = self.by or treatment
@@ -195,7 +206,7 @@ class StudyParameters(Message):
     @cached_property
     def plan(self) -> Mapping[str, "StudyParameters"]:
         """Each resolved model by its name. The first is `MAIN`."""
-        plan = {MAIN: self.main}
+        plan = {MAIN: self._alone()}
         for entry in self.models:
             if entry.name in plan:
                 raise ValueError(f"two models have the name {entry.name!r}; rename one")
@@ -203,6 +214,10 @@ class StudyParameters(Message):
                 plan[entry.name] = self._further(entry).main
             except ValueError as error:
                 raise ValueError(f"model {entry.name!r}: {_first_problem(error)}") from None
+        if self.models:
+            main, *further = (model.selection() for model in plan.values())
+            plan[MAIN] = plan[MAIN].model_copy()
+            plan[MAIN]._borrowed = borrowed_variables(main, further)  # noqa: SLF001 - of the same class
         return plan
 
     def _further(self, entry: PlanEntry) -> "FurtherModel":
@@ -217,8 +232,7 @@ class StudyParameters(Message):
     def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
         """Return an unchecked copy, without the cached models that pydantic would keep."""
         copied = super().model_copy(update=update, deep=deep)
-        for name in ("main", "plan"):
-            vars(copied).pop(name, None)
+        vars(copied).pop("plan", None)
         return copied
 
     @override
@@ -339,8 +353,11 @@ class Selection:
 
     @cached_property
     def described(self) -> tuple[Node, ...]:
-        """The variables that ``describe`` names."""
-        return distinct(map(self.parameters.variable, self.parameters.describe))
+        """The variables that ``describe`` names, and those of further models. A factor replaces its column's codes."""
+        study = self.parameters
+        coded = {functions.bound(node)["x"].key for node in study.borrowed if node.is_call(*functions.FACTORS)}
+        nodes = [*map(study.variable, study.describe), *study.borrowed]
+        return distinct(node for node in nodes if node.key not in coded)
 
     @cached_property
     def computed_descriptions(self) -> tuple[Node, ...]:

@@ -47,8 +47,8 @@ def _basics(study: StudyParameters) -> Iterator[str]:
         yield f"counts {', '.join(map(str, study.competing))} as a competing event"
     if study.by:
         yield f"compares the groups of {study.by}"
-    if study.describe:
-        yield f"also describes {', '.join(study.describe)}"
+    if described := [*study.describe, *(node.text for node in study.borrowed)]:
+        yield f"also describes {', '.join(described)}"
     if study.time_grid:
         yield f"rounds times up to multiples of {study.time_grid:g}"
     if study.site_estimates:
