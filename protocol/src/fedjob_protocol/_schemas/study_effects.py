@@ -126,4 +126,7 @@ def check_effect(parameters: "StudyParameters") -> None:
         if len(formula.strata) > 1 or not follows_from(formula.strata[0], treatment):
             raise ValueError(f"{name} is in strata() with another variable; make it the only stratum, or a term")
     elif not containing(treatment, formula.variables):
-        raise ValueError(f"{name} is in no term of the formula; add it there, or name the treatment's column")
+        remedy = "name the treatment's column"
+        if not parameters.has_table_one and not parameters.propensity:  # it may come from the main model
+            remedy = 'add "without": "effect" to this model'
+        raise ValueError(f"{name} is in no term of the formula; add it there, or {remedy}")

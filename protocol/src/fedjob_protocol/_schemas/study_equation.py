@@ -74,6 +74,8 @@ class Equation(Answer):
     """Why the model cannot predict at all."""
     reading: dict[str, Any] = Field(default={})
     """The job's ``missingValues`` and ``recode``, which apply to new rows too."""
+    spreads: dict[Line, tuple[float, float]] = Field(default={})
+    """The mean and the standard deviation of each input for which the report's Table 1 shows them."""
     notes: tuple[Line, ...] = ()
     """The meaning and the limits of the predictions."""
 

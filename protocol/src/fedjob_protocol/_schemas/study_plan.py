@@ -25,7 +25,7 @@ MAIN: Final = ""
 """The name of the main model, which no further one can have."""
 OF_WHOLE_PLAN: Final = frozenset({"models", "derived", "labels", "units", "describe"})
 """The settings that a further model cannot state."""
-_OF_OUTCOME: Final = frozenset({"model", "positive", "competing", "times", "periods"})
+_OF_OUTCOME: Final = frozenset({"model", "positive", "competing", "periods"})
 _DETAILS: Final = {"propensity": "estimand", "effect": "periods", "by": "siteEstimates"}
 """For a setting: the one that has no meaning without it."""
 _LISTS: Final = frozenset({"positive", "describe", "competing", "times", "periods", "without"})
@@ -90,6 +90,8 @@ def resolved_settings(main: Mapping[str, Any], own: Mapping[str, Any], without: 
     dropped = {"models", "describe", *without}
     dropped.update(detail for name, detail in _DETAILS.items() if name in without)
     dropped |= _OF_OUTCOME - _kept_of_outcome(main["formula"], own, without)
+    if _time_key(own.get("formula", main["formula"])) != _time_key(main["formula"]):
+        dropped.add("times")
     outcome = own.get("formula", main["formula"]).arguments[0]
     has_given_coefficients = "validation" in main and main["validation"].coefficients
     if "formula" in own and has_given_coefficients:
@@ -117,6 +119,11 @@ def _kept_of_outcome(main: Node, own: Mapping[str, Any], without: Collection[str
     if first.outcome.key != second.outcome.key or defines_own_event:
         return frozenset()
     return frozenset({"positive", "competing", "model"} if first.time and second.time else {"positive"})
+
+
+def _time_key(formula: Node) -> str | None:
+    time = expand(formula).time
+    return time.key if time else None
 
 
 def _both(first: Node, second: Node) -> Node:

@@ -182,6 +182,19 @@ def test_a_model_takes_the_settings_that_fit_it():
     assert (other.subset, other.positive, other.time_grid, other.by, other.robust) == (None, (), None, "arm", True)
 
 
+def test_times_go_with_the_time_and_not_with_the_event():
+    models = {"event": "Surv(t, e == 1) ~ x", "time": "Surv(u, e == 2) ~ x", "none": "y ~ x"}
+    plan = Study(formula="Surv(t, e == 2) ~ x", times=5, models=models).plan
+    assert [model.times for model in plan.values()] == [(5,), (5,), (), ()]
+
+
+def test_a_model_without_the_treatment_is_told_how_to_remove_the_effect():
+    with pytest.raises(ValidationError, match='"without": "effect"'):
+        Study(formula="y ~ x", effect="x", models={"a": "y ~ w"})
+    study = Study(formula="y ~ x", effect="x", models={"a": {"formula": "y ~ w", "without": "effect"}})
+    assert study.plan["a"].effect is None
+
+
 def test_sites_get_the_same_plan_from_python_and_through_a_cluster():
     arguments = {"formula": "Surv(t, e) ~ x", "by": "x", "labels": {"x": "X"}}
     arguments["models"] = {"z_z": {"times": 4.0, "time_grid": 2.0, "by": None}, "A": "Surv(t, e) ~ x + w"}

@@ -60,6 +60,15 @@ def test_a_single_row_may_spell_its_values_differently(report, change):
     assert predictions(report, [PATIENT | change]).columns == predictions(report, [PATIENT]).columns
 
 
+def test_a_value_in_another_unit_gets_a_note():
+    plan = paper(trial(), "pressure ~ age", models={"log": "pressure ~ log(age)"})
+    for model in (plan, plan.models["log"]):
+        answer = predictions(model, [{"age": 95}, {"age": 600}, {"age": None}])
+        (note,) = (note for note in answer.notes if "check the unit" in note)
+        assert note.startswith("row 2: age is over 10 standard deviations")
+        assert answer.columns["prediction"][1] is not None
+
+
 def test_a_missing_column_and_a_word_among_numbers_are_refused(report):
     with pytest.raises(DataError, match="lacks the model's crp"):
         predictions(report, trial().drop(columns="crp"))

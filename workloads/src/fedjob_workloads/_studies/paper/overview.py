@@ -12,6 +12,7 @@ from fedjob_operator._report.document import Coefficient
 from fedjob_operator._report.numerals import count_text, p_text
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._schemas.study_plan import MAIN
+from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.exhibits import (
@@ -23,6 +24,7 @@ from fedjob_workloads._studies.paper.exhibits import (
     interval_text,
     table_row,
 )
+from fedjob_workloads._studies.paper.overview_excerpts import excerpts
 from fedjob_workloads._studies.paper.passages import stored_records
 from fedjob_workloads._studies.paper.topics.overview import ModelEffect
 from fedjob_workloads._studies.paper.wording import Wording
@@ -30,6 +32,7 @@ from fedjob_workloads._studies.paper.wording import Wording
 _FAILED: Final = "not fitted"
 _MAIN_TITLE: Final = "Main model"
 _MAX_EXPONENT: Final = 700
+_POPULATIONS: Final = {"ATE": "in treated and untreated", "ATT": "in the treated", "ATO": "in the overlap population"}
 
 
 def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple[list[ModelEffect], list[Exhibit]]:
@@ -40,13 +43,15 @@ def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple
         if paper.flow:
             outcome = words[name].event_title or words[name].outcome_title
             model |= {"rows": paper.flow.analysed, "events": paper.flow.events, "outcome": outcome}
+            validation = words[name].settings.validation
+            model["is_refitted"] = validation is not None and validation.method == EXTERNAL
         if paper.failure is None:
             estimates = list(_estimates(paper, words[name], _exposure(words[name], words[MAIN])))
         else:
             estimates = [{"reason": paper.failure}]
         records += [ModelEffect(**model, **estimate) for estimate in estimates or [{}]]
     layout = _Layout([_as_shown(record) for record in records], papers)
-    return records, [layout.table(), *layout.forests()]
+    return records, [layout.table(), *layout.forests(), *excerpts(papers)]
 
 
 def _exposure(words: Wording, main: Wording) -> str:
@@ -66,9 +71,10 @@ def _estimates(paper: Paper, words: Wording, exposure: str) -> Iterator[dict[str
             continue
         if not marginal or (paper.ratio and term.column not in paper.conditions):
             span = {"condition": "over all periods"} if words.settings.periods else {}
-            yield _of_coefficient(term, paper) | span
+            estimand = words.settings.estimand if paper.is_weighted else None
+            yield _of_coefficient(term, paper) | {"estimand": estimand} | span
     for record in marginal:
-        yield _of_marginal_effect(record, words, exposure)
+        yield _of_marginal_effect(record, words, exposure) | {"estimand": words.settings.estimand}
 
 
 def _is_whole_effect(term: Coefficient, words: Wording) -> bool:
@@ -129,6 +135,8 @@ class _Layout:
         rows = list(self._rows())
         if any(count_text(None) in row.cells for row in rows):
             legend += " \N{EN DASH} Hidden: it would give a small count away, alone or as a difference between models."
+        if any(record.is_refitted for record in self._records):
+            legend += " Refitted: estimated from the sites' rows, and not the coefficient of the validated model."
         counts = ("Rows", "Events") if self._has_events else ("Rows",)
         texts = ("Model", "Effect") if self._has_details else ("Model",)
         return TextTable(
@@ -183,7 +191,7 @@ class _Layout:
             axis = ", on a logarithmic axis" if is_ratio else ""
             yield Forest(
                 name="overview" if number == 1 else f"overview-{number}",
-                caption=f"{_caption(records)}. Lines are 95 % confidence intervals{axis}.",
+                caption=f"{_caption(records)}: {measure}. Lines are 95 % confidence intervals{axis}.",
                 heading="Model",
                 measure=_capitalised(measure),
                 lines=tuple(self._line(record, records) for record in records),
@@ -215,7 +223,10 @@ def _name(record: ModelEffect, records: Sequence[ModelEffect]) -> str:
 
 def _details(record: ModelEffect, records: Sequence[ModelEffect]) -> str:
     differing = [getattr(record, field) for field in ("contrast", "measure") if not _shared(records, field)]
-    return ", ".join(filter(None, (*differing, record.condition)))
+    has_other_populations = any(each.estimand not in (None, "ATE") for each in records)
+    population = _POPULATIONS[record.estimand] if record.estimand and has_other_populations else None
+    refitted = "refitted" if record.is_refitted and record.measure else None
+    return ", ".join(filter(None, (*differing, population, record.condition, refitted)))
 
 
 def _capitalised(text: str) -> str:

@@ -21,6 +21,7 @@ from fedjob_workloads._studies.paper.methods import methods
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.overview import overview
 from fedjob_workloads._studies.paper.plan_methods import further_methods
+from fedjob_workloads._studies.paper.topics.equation import with_spreads
 from fedjob_workloads._studies.paper.topics.overview import OVERVIEW
 from fedjob_workloads._studies.paper.wording import Wording
 
@@ -30,6 +31,7 @@ def with_result(report: Report, job_results: JobResults, settings: StudyParamete
     common = shared_content(report, settings)
     main = analysis(common, Wording(job_results, settings.main, result, Names(job_results, settings, result)))
     paper = _with_further_models(common, main, settings) if result.models else main.paper
+    paper = with_spreads(paper, main.paper)
     variables = _variables(main.words, settings, [paper, *(paper.models or {}).values()])
     return paper.model_copy(update={"warnings": (*paper.warnings, *paper.words.unused(variables))})
 
@@ -48,7 +50,7 @@ def _with_further_models(common: Paper, main: Analysis, settings: StudyParameter
         result = planned.result.model_copy(update={"failure": planned.reason or planned.result.failure})
         words = Wording(job_results, own, result, Names(job_results, own, result, main=main.words.result))
         analyses[planned.name] = analysis(without_survey, words, shown.add(words))
-        models[planned.name] = analyses[planned.name].paper
+        models[planned.name] = with_spreads(analyses[planned.name].paper, main.paper)
 
     records, exhibits = overview({MAIN: main.paper, **models}, {name: each.words for name, each in analyses.items()})
     placed = [PlacedExhibit(place=Place.OVERVIEW, exhibit=exhibit) for exhibit in exhibits]

@@ -153,7 +153,8 @@ class Wording:
         """The label of an axis of survival times."""
         noun = self.names.noun(self.time)
         if noun == self.time:
-            return f"Time ({self._time_unit or self.time})"
+            unit = self._time_unit or self.time
+            return "Time" if unit.lower() == "time" else f"Time ({unit})"
         return f"{noun} ({self._time_unit})" if self._time_unit else noun
 
     @property
@@ -200,5 +201,7 @@ class Wording:
     def explained(self, name: str) -> str:
         """Return a variable for the Methods, with the name that formulas use, as in "Weight gain (wt82_71, kg)"."""
         noun = self.names.noun(name)
-        details = ", ".join(filter(None, ("" if noun.lower() == name.lower() else name, self.names.unit(name))))
+        unit = self.names.unit(name)
+        is_repeated = name.lower() in (noun.lower(), unit.lower())
+        details = ", ".join(filter(None, ("" if is_repeated else name, unit)))
         return f"{noun} ({details})" if details else noun

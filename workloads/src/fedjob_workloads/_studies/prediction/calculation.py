@@ -23,6 +23,8 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.prediction.links import INVERSE_LINKS, logistic
 
 _MOST_NOTES: Final = 10
+_FAR: Final = 10
+"""The distance from the mean, in standard deviations, beyond which a value may have another unit."""
 
 
 def predicted(equation: Equation, inputs: Mapping[str, Values], rows: int, time: float | None) -> PredictedColumns:
@@ -38,7 +40,7 @@ def predicted(equation: Equation, inputs: Mapping[str, Values], rows: int, time:
     columns = {name: np.where(new_rows.is_usable, values, np.array(None)).tolist() for name, values in figures.items()}
     if not new_rows.is_usable.all():
         columns["reason"] = new_rows.reasons.tolist()
-    notes = [*equation.notes, *new_rows.notes()]
+    notes = [*equation.notes, *new_rows.notes(), *new_rows.far_values()]
     if equation.no_baseline:
         notes.insert(0, f"there are only log hazard ratios, and no risks: {equation.no_baseline}")
     return PredictedColumns(columns=columns, notes=notes)
@@ -98,6 +100,19 @@ class _NewRows:
             yield f"no prediction for {'row' if len(rows) == 1 else 'rows'} {shortened(rows, 5)}: {reason}"
         if len(rows_by_reason) > _MOST_NOTES:
             yield "further rows have no prediction; see the column reason"
+
+    def far_values(self) -> Iterator[str]:
+        """Yield a note for each input with values far from the study's."""
+        for key, (mean, deviation) in self._equation.spreads.items():
+            values = self._inputs[key]
+            if values.kind != "Number" or self._equation.inputs[key].levels:
+                continue
+            is_far = self.is_usable & (np.abs(values.data - mean) > _FAR * deviation)
+            if rows := [str(row + 1) for row in np.flatnonzero(is_far)]:
+                yield (
+                    f"{'row' if len(rows) == 1 else 'rows'} {shortened(rows, 5)}: {key} is over {_FAR} standard "
+                    f"deviations from its mean in Table 1, {mean:g}, so the prediction is unreliable; check the unit"
+                )
 
     def _as_at_sites(self, key: str, values: Values) -> Values:
         """Give a column the sites' levels. Otherwise ``arm == "drug"`` would take a misspelt drug for the other arm."""

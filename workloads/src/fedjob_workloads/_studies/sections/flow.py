@@ -36,13 +36,21 @@ class FlowSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self.flow.eligible:
             # A misspelt word, as in arm == "plcebo", is the likely cause and the more helpful message.
-            raise FormulaError(next(self._unknown_words(), "no row of any site is in the subset; correct it"))
+            raise FormulaError(next(self._unknown_words(), f"no row of any site is in the subset; {self._remedy}"))
         if not self.view.rows and not self.flow.missing:  # a project has withheld the cause
             raise FormulaError("no complete row is in the subset; use fewer columns, or a wider subset")
         if not self.view.rows:
             variable = self._most_missing
             raise FormulaError(f"no row is complete; most gaps are in {variable}, so leave that out or correct it")
         return {}
+
+    @property
+    def _remedy(self) -> str:
+        """The advice for an empty subset. That of a further model may have been joined to the main one's by ``&``."""
+        parameters = self.view.parameters
+        if not parameters.has_table_one and parameters.subset and parameters.subset.is_call("&"):
+            return 'correct it, or for rows outside the main subset add "without": "subset" to this model'
+        return "correct it"
 
     @override
     def results(self) -> Mapping[str, Any]:

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_equation import Equation, EquationVariable
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.topic import Passage, Topic
 from fedjob_workloads._studies.paper.wording import Wording
@@ -26,6 +27,20 @@ def _write(words: Wording, _report: Paper) -> Passage | None:
     }
     equation = stored.model_copy(update=fields)
     return Passage(fields={"equation": equation.model_dump(mode="json", by_alias=True, exclude_defaults=True)})
+
+
+def with_spreads(paper: Paper, main: Paper) -> Paper:
+    """Add to a model's equation the means and standard deviations that the main model's Table 1 shows."""
+    equation = (paper.model_extra or {}).get("equation")
+    if not equation or main.baseline is None:
+        return paper
+    cells = {name_key(each.name): each.numbers.overall for each in main.baseline.variables if each.numbers}
+    spreads = {
+        key: [cell.mean, cell.standard_deviation]
+        for key, cell in cells.items()
+        if key in equation.get("inputs", ()) and cell.mean is not None and cell.standard_deviation
+    }
+    return paper.model_copy(update={"equation": {**equation, "spreads": spreads}}) if spreads else paper
 
 
 def _with_site_names(variable: EquationVariable, words: Wording) -> EquationVariable:

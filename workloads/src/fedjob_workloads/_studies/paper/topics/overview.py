@@ -22,6 +22,10 @@ class ModelEffect(Answer):
     """The exposure and the values that are compared, as the page labels them."""
     condition: str | None = None
     """The group to which an interaction limits the estimate."""
+    estimand: str | None = None
+    """The patients whom a weighted or standardised effect describes: `ATE`, `ATT` or `ATO`."""
+    is_refitted: bool = False
+    """True if the model validates given coefficients. The estimate is then from the sites' rows, and not given."""
     measure: str | None = None
     """The meaning of the estimate, such as `hazard ratio` or `risk difference`."""
     estimate: float | None = None

@@ -34,6 +34,7 @@ SUBGROUPS: Final = RecordList(
     keys=("term", "variable", "subgroup", "measure"),
     aliased=("standard_error",),
 )
+SUBGROUPS_CAPTION: Final = "Effects in subgroups"
 _METHODS: Final = (
     "Effects in subgroups are from one model with interactions, averaged over the rows of each subgroup; "
     "interactions were tested on the scale of the model, without a correction for multiple tests."
@@ -95,7 +96,7 @@ def _table(shown: ShownEffects, factors: list[Modifier], arm: int) -> TextTable:
             rows.append(table_row(_level(shown, modifier, subgroup), *map(shown.text, contrasts), is_indented=True))
     scope = " of all arms" if len(shown.arms) > 2 else ""
     return TextTable(
-        caption=f"Effects in subgroups: {shown.arms[arm]} vs {shown.arms[0]}",
+        caption=f"{SUBGROUPS_CAPTION}: {shown.arms[arm]} vs {shown.arms[0]}",
         columns=("Subgroup", *(f"{shown.heading(measure)} (95 % CI)" for measure in measures), "p for interaction"),
         rows=tuple(rows),
         legend=f"The test of interaction compares the {measures[-1]}s{scope}.{missing_legend(figures)}",
@@ -116,7 +117,7 @@ def _forest(shown: ShownEffects, factors: list[Modifier], arm: int) -> Iterator[
     if any(line.estimate is not None for line in lines):
         yield Forest(
             name="subgroups" if arm == 1 else f"subgroups-{arm}",
-            caption=f"Effects in subgroups, {shown.arms[arm]} vs {shown.arms[0]}, with 95 % confidence intervals.",
+            caption=f"{SUBGROUPS_CAPTION}, {shown.arms[arm]} vs {shown.arms[0]}, with 95 % confidence intervals.",
             heading="Subgroup",
             measure=shown.heading(shown.paper.ratio or DIFFERENCE),
             lines=tuple(lines),

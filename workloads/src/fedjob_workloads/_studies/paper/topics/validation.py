@@ -68,9 +68,10 @@ _TITLES: Final = {
     "intercept": "Calibration intercept",
     "slope": "Calibration slope",
 }
+EXTERNAL_CAPTION: Final = "External validation of the given model"
 _CAPTIONS: Final = {
     APPARENT: "Apparent performance of the fitted model",
-    EXTERNAL: "External validation of the given model",
+    EXTERNAL: EXTERNAL_CAPTION,
     LEAVE_SITE_OUT: "Performance with each site predicted by the others",
 }
 _DESIGNS: Final = {
