@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from fedjob._manifest.reading import read_document
 from fedjob_client._federation.invitation import read_invitation
 from tests.released.federation import NAME, Federation
 from tests.released.releases import SINCE_0_3, contents, kept, roughly
@@ -107,3 +108,34 @@ def test_a_project_names_the_site_that_has_to_upgrade(release, folder):
         federation.output("hub", "federation", "propose", NAME, "project.yaml")
         shown = federation.output("hub", "federation", "show", NAME)
     assert [site for site in SITES if f"{site} has to upgrade" in shown] == ["north"]
+
+
+@pytest.mark.slow
+def test_a_site_that_lacks_a_studys_settings_refuses_and_is_named(release, folder):
+    newer = {
+        "plan": {"models": [{"name": "short", "formula": "weight ~ age"}]},
+        "effect": {"effect": "sex"},
+        "derived": {"derived": [{"name": "older", "expression": "age >= 60"}], "by": "older"},
+    }
+    with Federation(folder, UPGRADED | {"north": release.programs()}) as federation:
+        federation.serve()
+        federation.output("hub", "federation", "remove", NAME, "hill")
+        for site in SITES:
+            federation.join(site)
+        federation.draft("plain", "weight ~ age + sex")
+
+        def run(name, settings):
+            document = read_document(folder / "hub/plain.yaml")
+            document["metadata"]["name"] = name
+            document["spec"]["strategy"]["parameters"] |= settings
+            (folder / f"hub/{name}.yaml").write_text(json.dumps(document))
+            return federation.call("hub", "run", f"{name}.yaml")
+
+        for name, settings in newer.items():
+            refused = run(name, settings)
+            print(refused.stdout, refused.stderr)
+            assert refused.returncode != 0
+            assert "north" in refused.stderr
+        labelled = run("labelled", {"labels": {"age": "Age"}})  # sites are not sent the labels
+        assert labelled.returncode == 0, labelled.stderr
+        assert federation.report_at("north", "labelled")["coefficients"]
