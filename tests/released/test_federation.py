@@ -8,10 +8,11 @@ from fedjob._manifest.reading import read_document
 from fedjob_client._federation.invitation import read_invitation
 from tests.released.federation import NAME, Federation
 from tests.released.releases import SINCE_0_3, contents, kept, roughly
-from tests.released.serving import SITES
+from tests.released.serving import SITES, started
 from tests.released.surface import broken, keys
-from tests.support.federations import write_patients
+from tests.support.federations import DIRECT, write_patients
 from tests.support.runs import PROGRAMS
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.parametrize("release", SINCE_0_3, ids=str)
 UPGRADED = dict.fromkeys(["hub", *SITES, "hill"], PROGRAMS)
@@ -113,9 +114,9 @@ def test_a_project_names_the_site_that_has_to_upgrade(release, folder):
 @pytest.mark.slow
 def test_a_site_that_lacks_a_studys_settings_refuses_and_is_named(release, folder):
     newer = {
-        "plan": {"models": [{"name": "short", "formula": "weight ~ age"}]},
-        "effect": {"effect": "sex"},
-        "derived": {"derived": [{"name": "older", "expression": "age >= 60"}], "by": "older"},
+        "models": [{"name": "short", "formula": "weight ~ age"}],
+        "effect": "sex",
+        "derived": [{"name": "older", "expression": "age >= 60"}],
     }
     with Federation(folder, UPGRADED | {"north": release.programs()}) as federation:
         federation.serve()
@@ -124,18 +125,18 @@ def test_a_site_that_lacks_a_studys_settings_refuses_and_is_named(release, folde
             federation.join(site)
         federation.draft("plain", "weight ~ age + sex")
 
-        def run(name, settings):
+        def manifest(name, settings):
             document = read_document(folder / "hub/plain.yaml")
             document["metadata"]["name"] = name
             document["spec"]["strategy"]["parameters"] |= settings
             (folder / f"hub/{name}.yaml").write_text(json.dumps(document))
-            return federation.call("hub", "run", f"{name}.yaml")
+            return f"{name}.yaml"
 
-        for name, settings in newer.items():
-            refused = run(name, settings)
-            print(refused.stdout, refused.stderr)
-            assert refused.returncode != 0
-            assert "north" in refused.stderr
-        labelled = run("labelled", {"labels": {"age": "Age"}})  # sites are not sent the labels
-        assert labelled.returncode == 0, labelled.stderr
+        federation.output("hub", "run", manifest("labelled", {"labels": {"age": "Age"}}))  # sites get no labels
         assert federation.report_at("north", "labelled")["coefficients"]
+        for name, value in newer.items():
+            refusal = f"north: refused (strategy.parameters.{name}"
+            command = (PROGRAMS / "fedjob", "run", manifest(name, {name: value}))
+            with started(*command, cwd=folder / "hub", **DIRECT) as (_, said):  # the job waits for the upgrade
+                wait_until(lambda refusal=refusal, said=said: refusal in said(), said)
+                assert "may have to upgrade" in said()

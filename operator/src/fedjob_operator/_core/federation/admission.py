@@ -171,7 +171,10 @@ def _waiting_message(context: Context, federation: JobFederation, view: JobView 
     counted = f"{approved} of {len(view.sites)} sites have approved"
     if needed < len(view.sites):
         counted += f", {needed} needed"
-    return f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}"
+    message = f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}"
+    if "Extra inputs are not permitted" in message:  # a released site's words for a setting that it does not know
+        message += "; a site that does not know a setting may have to upgrade fedjob-client"
+    return message
 
 
 def _admitted(context: Context, status: FederatedJobStatus) -> Step:
