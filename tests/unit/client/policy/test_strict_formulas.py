@@ -119,6 +119,10 @@ def test_a_refusal_does_not_confirm_a_guess(member, term, subset):
         "difftime(admitted, '2000-01-01', units = 'days')",
         "I(admitted - pmin(discharged, '1990-01-01'))",
         "I(admitted - (as.Date('1990-01-01') + 0 * age))",
+        "I(discharged - ifelse(age > 50, '1900-01-01', admitted))",
+        "I(ifelse(age > 50, '2100-01-01', discharged) - admitted)",
+        "I(discharged - pmin(admitted, '2030-06-01'))",
+        "difftime(discharged, as.Date(pmax(admitted, '2030-06-01')) + 1, units = 'days')",
     ],
 )
 def test_no_exception_turns_a_date_into_a_number(tmp_path, term):
@@ -165,3 +169,18 @@ def test_an_offset_may_not_put_the_weight_of_a_fit_on_a_few_rows(member):
     assert member.answer("ill ~ age + offset(0.1 * (weight - 78))") == ACCEPTED
     assert member.answer("ill ~ age + offset(log(crp/365))", model="poisson") == ACCEPTED
     assert member.answer("crp ~ age + offset(60 * weight)") == ACCEPTED
+
+
+@pytest.mark.parametrize(
+    ("time", "is_refused"),
+    [
+        ("ifelse(ill == 1, discharged, '2031-01-01') - admitted", False),
+        ("pmin(discharged, '2030-11-01') - pmax(admitted, '2030-01-02')", False),
+        ("discharged - ifelse(age > 50, '1900-01-01', admitted)", True),
+        ("discharged - pmin(admitted, '2030-06-01')", True),
+        ("pmax(discharged, '2030-06-01') - admitted", True),
+    ],
+)
+def test_a_stated_date_may_only_limit_the_follow_up(tmp_path, time, is_refused):
+    member = Member(tmp_path, statistics={"allowSmallGroups": True})
+    assert ("gives dates" in (member.answer(f"Surv({time}, ill) ~ arm + strata(.site)") or "")) == is_refused

@@ -27,7 +27,7 @@ from fedjob_client._policy.refusal import refuse
 from fedjob_client._tables.cells import is_binary
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula.functions import branches, operands, unwrapped
+from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.sites import leaves_out
 from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import SITE, Node
@@ -47,6 +47,7 @@ from fedjob_workloads._studies.consent.rules import (
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
+from fedjob_workloads._studies.site.dates import check_dates
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.offsets import has_steep_offset
 from fedjob_workloads._studies.site.sample import Sample, expressions
@@ -85,7 +86,7 @@ class StrictRules:
         self._check_rows(len(sample), sample.patients)
         if not len(sample):
             return
-        _check_dates(_summed(selection), sample)
+        check_dates(_summed(selection), selection.formula, sample)
         computed = [variable for variable in selection.required if variable.kind == "Call"]
         _refuse_singling(singling_variables([*computed, *selection.computed_descriptions], sample), sample)
         _refuse_singling(_with_telling_sign(formula, sample), sample)
@@ -203,7 +204,7 @@ class ClearedRules(StrictRules):
         self._check_outcome(table, selection)
         self._check_positive(selection, sample)
         self._check_choice_of_sites(selection)
-        _check_dates(_summed(selection), sample)
+        check_dates(_summed(selection), selection.formula, sample)
         if not self.clearance.is_exception:
             # On all rows, since the few rows of a subset may not show that a function changes direction.
             calls = _computed_numbers([*selection.required, *selection.computed_descriptions])
@@ -281,32 +282,6 @@ def _refuse_singling(search: Iterator[Node], sample: Sample) -> None:
         problem = f"could single out fewer than {sample.min_cell} {sample.unit}, or test for a rare value"
         remedy = "use wider groups, a threshold instead of a value, or a gentler function"
         raise RefusedError(f"statistics.allowSmallGroups: {short_names(texts)} {problem}; {remedy}, {_EXCEPTION}")
-
-
-def _check_dates(variables: Iterable[Node], sample: Sample) -> None:
-    """Refuse the days since a date that the job has chosen, which are dates in another form."""
-    for variable in variables:
-        for node in expressions(variable):
-            if not node.is_call("-", "difftime"):
-                continue
-            dates = [side for side in operands(node) if side.kind == "Text" or sample.values(side).kind == "Date"]
-            if len(dates) > 1 and any(_is_stated_date(date, sample) for date in dates):
-                remedy = "subtract two columns, or add a column with the duration to the site's file"
-                raise RefusedError(f"data: {short_names([node.text])} gives dates, which a job cannot use; {remedy}")
-
-
-def _is_stated_date(node: Node, sample: Sample) -> bool:
-    """Return whether a date comes from the job, and not from the rows.
-
-    That includes ``pmin(born, "1900-01-01")``, which reads a column but is the stated date in every row.
-    """
-    if unwrapped(node).is_call("ifelse") and all(_is_stated_date(branch, sample) for branch in branches(node)):
-        return True
-    reads_dates = any(sample.columns[key].kind == "Date" for key in node.columns)
-    if not reads_dates:
-        return True
-    has_literal = any(part.kind == "Text" for part in node.walk())
-    return has_literal and len(set(sample.finite(node))) == 1
 
 
 def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
