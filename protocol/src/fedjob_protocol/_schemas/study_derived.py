@@ -1,10 +1,10 @@
-"""The types of a study's expressions and derived columns, and the variables that its parameters name.
+"""The types of a study's expressions and derived columns.
 
 A manifest has texts, and sites receive trees; both have the names of derived columns. Validation replaces each name by
 its definition, so no rule can overlook one. For that, ``derived`` must be declared before every `Expression`.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from typing import Annotated, TypeAlias
 
 from pydantic import (
@@ -16,11 +16,9 @@ from pydantic import (
     WrapSerializer,
 )
 
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.derived import as_groups, as_written, defined, resolved
+from fedjob_protocol._formula.derived import as_written, defined, resolved
 from fedjob_protocol._formula.parser import parse, verified
-from fedjob_protocol._formula.tree import DerivedColumn, FormulaError, Node, call_of, column
-from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._formula.tree import DerivedColumn, FormulaError, Node
 from fedjob_protocol.wire import Message
 
 
@@ -70,31 +68,3 @@ Derived: TypeAlias = Annotated[
     AfterValidator(_defined),
     WrapSerializer(lambda derived, serialize: serialize(_as_definitions(derived))),
 ]
-
-
-def grouping(text: str, derived: Collection[DerivedColumn], known_keys: Collection[str]) -> Node:
-    """Return the variable that ``by`` stands for; raise `FormulaError`.
-
-    The text is an expression if it forms groups, as ``age >= 50`` does. Anything else is a name, like ``Arm (ITT)``.
-    So is a text among ``known_keys``, the columns that the study names elsewhere.
-    """
-    is_known = name_key(text) in {*known_keys, *(name_key(each.alias) for each in derived)}
-    tree = None if is_known else _expression_of_groups(text)
-    node = resolved(tree or column(text), derived)
-    if node.column_name:
-        return as_groups(node)
-    functions.check(node)
-    if not node.columns:
-        raise FormulaError(f"{node.text} reads no column; write a condition such as age >= 50")
-    node = functions.as_variable(node) if functions.has_levels(node) else call_of("factor", node)
-    functions.check(node)
-    return node
-
-
-def _expression_of_groups(text: str) -> Node | None:
-    try:
-        tree = parse(text)
-    except FormulaError:
-        return None
-    forms_groups = tree.is_call("I") or functions.unwrapped(tree).is_call(*functions.WITH_LEVELS, "ifelse")
-    return tree if forms_groups or text.startswith("`") else None

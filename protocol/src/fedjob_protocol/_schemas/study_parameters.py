@@ -31,7 +31,7 @@ from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
 from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
 from fedjob_protocol._schemas.study_borrowed import borrowed_variables
-from fedjob_protocol._schemas.study_derived import Derived, Expression, grouping
+from fedjob_protocol._schemas.study_derived import Derived, Expression
 from fedjob_protocol._schemas.study_effects import check_effect
 from fedjob_protocol._schemas.study_plan import (
     MAIN,
@@ -94,7 +94,7 @@ class StudyParameters(Message):
     subset: Annotated[Expression, AfterValidator(_checked_subset)] | None = None
     """The rows that are analysed, such as `age >= 18` (Study)."""
     by: _Name | None = None
-    """The column or expression that defines the groups to compare in Table 1 and in the survival curves (Study)."""
+    """The column that defines the groups to compare in Table 1 and in the survival curves (Study)."""
     describe: Annotated[tuple[_Name, ...], Field(max_length=MAX_DESCRIBED)] = ()
     """Further columns for Table 1. A missing value in these columns does not exclude a row (Study)."""
     positive: Annotated[tuple[bool | int | float | _Name, ...], Field(max_length=1000)] = ()
@@ -331,9 +331,8 @@ class Selection:
         study = self.parameters
         if study.by is None:
             return None
-        named = distinct([study.formula, study.subset, *self.described])
         try:
-            return grouping(study.by, study.derived, known_keys={key for node in named for key in node.columns})
+            return as_groups(study.variable(study.by))
         except FormulaError as error:
             raise FormulaError(f"by: {error}") from None
 

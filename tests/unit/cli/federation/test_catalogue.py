@@ -248,3 +248,11 @@ def test_code_for_an_evaluator_names_the_sites_only_if_they_need_it(own, tmp_pat
     )
     archive = packing.archive_for(None, job, Code(tmp_path, goes_to_sites=goes_to_sites), is_wanted=False, include=())
     assert (archive.files, archive.fields["groups"]) == (["own.py"], groups)
+
+
+def test_an_expression_in_by_becomes_a_derived_column():
+    study = {"by": "age > 65", "models": [{"name": "other", "by": "age > 50"}, {"name": "same", "by": "age>65"}]}
+    parameters = drafted(formula="ill ~ age", study=study).document["spec"]["strategy"]["parameters"]
+    definitions = {each["name"]: each["expression"] for each in parameters["derived"]}
+    groups = [definitions[model["by"]] for model in (parameters, *parameters["models"])]
+    assert groups == ["age > 65", "age > 50", "age > 65"]

@@ -47,7 +47,7 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
     [
         ("ill ~ arm * smokes", "arm:smokes"),
         ("ill ~ I(weight == 77.77)", "77.77"),
-        ({"by": "age > 68"}, "age > 68"),
+        ({"by": "oldest"}, "oldest"),
         ({"propensity": "arm ~ I(age > 68) + weight"}, "age > 68"),
         ({"propensity": "arm ~ exp(weight)"}, "exp(weight)"),
         ({"propensity": "arm ~ smokes + age"}, "arm:smokes"),
@@ -70,7 +70,7 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
     ],
 )
 def test_a_refusal_names_the_model_and_the_cause(member, model, cause):
-    answer = member.answer("ill ~ arm", models={"second": model})
+    answer = member.answer("ill ~ arm", derived={"oldest": "age > 68"}, models={"second": model})
     assert cause in answer
     assert answer.endswith("(in model 'second')")
 

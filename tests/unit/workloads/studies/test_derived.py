@@ -1,4 +1,4 @@
-"""Derived columns, expressions in ``by``, and sites in a subset. ``tests/r`` compares their values with R."""
+"""Derived columns, groups in ``by``, and sites in a subset. ``tests/r`` compares their values with R."""
 
 import pytest
 
@@ -44,16 +44,19 @@ def test_a_derived_outcome_can_name_its_event(event, positive):
 @pytest.mark.parametrize(
     "by", ["age > 50", "cut(age, c(0, 50, Inf))", 'ifelse(age > 50, "b", "a")', "ifelse(age > 50, 10, 2)"]
 )
-def test_by_takes_an_expression(by):
+def test_by_takes_a_derived_column(by):
     table = trial()
-    result = studied(table, "pressure ~ age", by=by, site_estimates=True)
+    result = studied(table, "pressure ~ age", derived={"group": by}, by="group", site_estimates=True)
     assert [group.rows for group in result.baseline.groups] == [(table.age <= 50).sum(), (table.age > 50).sum()]
     assert not result.heterogeneity  # the slope of age is not the effect of these groups
 
 
-@pytest.mark.parametrize("by", ["Arm (ITT)", "treat-arm", "study arm", "age>65", "`R&D`"])
-def test_by_still_takes_an_odd_name(by):
-    assert StudyParameters(formula="y ~ `age>65`", by=by).selection().by.column_name == by.strip("`")
+@pytest.mark.parametrize("name", ["Arm (ITT)", "treat-arm", "age>65", "R&D", "log(x)", "factor(x)", "`x`"])
+def test_by_and_describe_are_always_names(name):
+    study = StudyParameters(formula="y ~ age", by=name)
+    assert study.selection().by.column_name == study.for_sites()["by"] == name
+    assert study.for_sites().keys() == {"formula", "by"}
+    assert StudyParameters(formula="y ~ age", describe=[name]).selection().described[0].column_name == name
 
 
 @pytest.mark.parametrize(
@@ -73,7 +76,7 @@ def test_by_still_takes_an_odd_name(by):
         ({"derived": {"x": "y"}}, "on both sides"),
         ({"derived": {"x": 'ifelse(a > 1, "Aa", "aa")'}}, "count as one value"),
         ({"derived": {"x": "log(a)"}, "by": "x"}, "levels are not known"),
-        ({"by": "cut(a, 3)"}, "state the breaks"),
+        ({"derived": {"x": "cut(a, 3)"}}, "state the breaks"),
         ({"subset": ".site == 1"}, "names in quotes"),
         ({"subset": '.site == "a" | x > 1'}, "differently at each site"),
     ],

@@ -35,6 +35,7 @@ from fedjob_protocol._schemas.study_parameters import ORDINAL, StudyParameters
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
+from fedjob_workloads._studies.drafting.groups import may_compute_groups
 
 
 class StudyDrafting(WorkloadDraft):
@@ -57,6 +58,8 @@ class StudyDrafting(WorkloadDraft):
     @override
     def from_options(self, request: TablesRequest) -> dict[str, Any] | None:
         if not request.study or request.privacy:  # a private study declares the values that its files have
+            return None
+        if may_compute_groups(request):
             return None
         from fedjob_workloads._studies.drafting.document import formula_document  # noqa: PLC0415 - imports NumPy
 

@@ -30,7 +30,7 @@ from fedjob_operator._api.resolve import is_secure
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.requested_analysis import MAX_ROUNDS
-from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
+from fedjob_protocol._federation.units import OUTCOME, listed_keys, offered_columns, used_columns
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import in_model
@@ -40,15 +40,18 @@ from fedjob_workloads._studies.consent.rules import withholds_curves
 from fedjob_workloads._studies.design.outcome import outcome_of
 from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys
 from fedjob_workloads._studies.drafting.document import formula_document
+from fedjob_workloads._studies.drafting.groups import with_named_groups
 
 
 def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDraft:
     """Draft the study; raise `FedjobError` if the sites would not run it."""
     request, group = with_sites(request, source)
+    offered = offered_columns({site: offer for site, offer in source.offers.items() if offer}, request.data)
+    request, by_notes = with_named_groups(request, lambda name: name_key(name) in offered)
     document, formula_notes, _ = formula_document(request, group.size)
     if source.project:
         document["spec"]["rounds"] = min(document["spec"]["rounds"], MAX_ROUNDS)
-    notes = [*group.notes, *formula_notes]
+    notes = [*group.notes, *by_notes, *formula_notes]
     job = check_document(document)
     study = StudyParameters.model_validate(job.spec.strategy.parameters)
 

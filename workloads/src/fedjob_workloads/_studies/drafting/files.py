@@ -7,7 +7,9 @@ The rehearsal's *survey* has each site's summary of its columns. A private job g
 has to *declare* the columns and their values. A *key* is a name without differences of spelling.
 """
 
-from typing import Any
+from dataclasses import replace
+from functools import cache, partial
+from typing import Any, Final
 
 from fedjob._errors import DataError
 from fedjob._manifest.declared_columns import DECLARED_NOTE, level_names, rare_value_notes, surveyed_values
@@ -18,6 +20,7 @@ from fedjob._manifest.request import Draft, TablesRequest
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula.tree import column as column_node
 from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
 from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._schemas.study_result import StudyResult
@@ -25,10 +28,15 @@ from fedjob_protocol._tables.columns import by_column, level_rows
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, TableSurvey
 from fedjob_workloads._studies.drafting.document import formula_document
+from fedjob_workloads._studies.drafting.groups import with_named_groups
+
+_NO_VALUE: Final = "(no value)"
+"""The only category of a column whose models have no rows. A manifest has to list one."""
 
 
 def draft_study(request: TablesRequest) -> Draft:
     """Draft the study; raise `FedjobError` if its options are wrong, or a table cannot be read."""
+    request, by_notes = with_named_groups(request, cache(partial(_has_column, request)))
     document, notes, study = formula_document(request, len(request.tables))
     job = check_document(document)
     privacy = client_privacy(job.spec)
@@ -36,12 +44,24 @@ def draft_study(request: TablesRequest) -> Draft:
     rehearsal = rehearse(job if has_declared_columns else without_privacy(job), request.folder)
     if privacy and not rehearsal.survey.errors:
         if not has_declared_columns:
-            notes += _declare_columns(document["spec"], rehearsal.survey)
+            notes += _declare_columns(document["spec"], rehearsal.survey, is_plan=bool(study.models))
         check_privacy(document)
         rehearsal = with_workload_errors(job, rehearsal)  # such as too few sites with rows for secure aggregation
     if census := rehearsal.census:
         notes = [*_census_notes(study, census, rehearsal.survey), *notes]
-    return Draft(document, rehearsal, tuple(notes), is_private=privacy is not None)
+    return Draft(document, rehearsal, (*notes, *by_notes), is_private=privacy is not None)
+
+
+def _has_column(request: TablesRequest, name: str) -> bool:
+    """Return whether all files have a column, by rehearsing a study of it alone."""
+    overrides = [override for override in request.overrides if "strategy" not in override.partition("=")[0]]
+    alone = replace(request, study={"formula": f"{column_node(name).text} ~ 1"}, model=None, overrides=overrides)
+    document, _, _ = formula_document(alone, len(request.tables))
+    try:
+        errors = rehearse(without_privacy(check_document(document)), request.folder).survey.errors
+    except DataError as error:  # the study's own rehearsal reports any other fault
+        errors = (str(error),)
+    return not any(f"has no column {name_key(name)!r}" in line for line in errors)
 
 
 def _census_notes(study: StudyParameters, census: StudyResult, survey: TableSurvey) -> list[str]:
@@ -59,7 +79,7 @@ def _census_notes(study: StudyParameters, census: StudyResult, survey: TableSurv
     return notes
 
 
-def _declare_columns(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
+def _declare_columns(spec: dict[str, Any], survey: TableSurvey, *, is_plan: bool) -> list[str]:
     """List in ``privacy.columns`` each column that the study uses, with all its values; return notes."""
     notes = [DECLARED_NOTE]
     declared: list[dict[str, Any]] = []
@@ -73,6 +93,10 @@ def _declare_columns(spec: dict[str, Any], survey: TableSurvey) -> list[str]:
         name = next((summary.name for summary in summaries if name_key(summary.name) == key), key)
         if Kind.CATEGORY not in kinds:
             declared.append({"name": name})
+            continue
+        if is_plan and not level_rows(summaries):  # an empty model must not cost the others
+            declared.append({"name": name, "categories": [_NO_VALUE]})
+            notes.append(f"column {name!r} has no value in the rows of its models, so privacy.columns lists none")
             continue
         if not level_rows(summaries):
             raise DataError(f"column {name!r} has no value in the rows that are analysed; leave it out of the study")
