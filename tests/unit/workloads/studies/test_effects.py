@@ -156,7 +156,7 @@ def test_the_covariance_is_a_named_matrix():
 def test_the_covariance_is_hidden_if_two_factors_have_a_small_cell(formula, rows):
     table = trial()
     table = table.drop(table.index[(table.stage == "early") & (table.smoker == "No")][rows:])
-    assert bool(paper(table, formula).covariance) == (rows == 5)
+    assert ("covariance" in paper(table, formula).to_dict()) == (rows == 5)
 
 
 @pytest.mark.parametrize("settings", [{}, {"by": "arm"}])
@@ -165,7 +165,7 @@ def test_the_risk_of_an_arm_with_few_events_is_hidden(settings):
     table.loc[table.index[(table.arm == "drug") & (table.ill == 1)][3:], "ill"] = 0
     report = paper(table, "ill ~ arm + age", effect="arm", **settings)
     assert set(column([*report.means, *report.effects], "reason")) == {HIDDEN}
-    assert not report.covariance
+    assert "covariance" not in report.to_dict()
 
 
 @pytest.mark.parametrize("settings", [{}, {"robust": True, "subset": "kept == 1"}])

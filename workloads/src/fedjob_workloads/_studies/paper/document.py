@@ -4,6 +4,7 @@ The records of methods are *extra* fields, in plain JSON, so that a method needs
 """
 
 from enum import StrEnum
+from typing import Any
 
 from pydantic import ConfigDict, Field
 from typing_extensions import override
@@ -60,6 +61,8 @@ class Paper(Report):
     is_weighted: bool = Field(default=False, exclude=True)
     is_further: bool = Field(default=False, exclude=True)
     """True for a further model of a plan."""
+    unshared: dict[str, list[dict[str, Any]]] = Field(default={}, exclude=True)
+    """Records that no format has, by the name of their list. Python gives them to the owner of the run."""
 
     @classmethod
     def of(cls, report: Report) -> "Paper":

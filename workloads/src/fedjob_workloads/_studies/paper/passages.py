@@ -58,7 +58,7 @@ def stored_records(paper: Paper, name: str) -> list[Mapping[str, Any]]:
 
 def python_records(paper: Paper, listed: RecordList) -> Iterator[dict[str, Any]]:
     """Yield the records of a list with the keys that Python uses, such as ``standard_error``."""
-    for stored in stored_records(paper, listed.name):
+    for stored in paper.unshared.get(listed.name) or stored_records(paper, listed.name):
         if listed.record is None:
             yield dict(stored)
             continue

@@ -48,7 +48,9 @@ def _with_further_models(common: Paper, main: Analysis, settings: StudyParameter
             models[planned.name] = _failed(without_survey, own, main.words, planned.reason or "")
             continue
         result = planned.result.model_copy(update={"failure": planned.reason or planned.result.failure})
-        words = Wording(job_results, own, result, Names(job_results, own, result, main=main.words.result))
+        names = Names(job_results, own, result, main=main.words.result)
+        earlier = tuple(each.words for each in analyses.values())
+        words = Wording(job_results, own, result, names, earlier, main.paper)
         analyses[planned.name] = analysis(without_survey, words, shown.add(words))
         models[planned.name] = with_spreads(analyses[planned.name].paper, main.paper)
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.terms import Formula, label
@@ -47,6 +48,10 @@ class Wording:
     settings: StudyParameters
     result: StudyResult
     names: Names
+    earlier: tuple["Wording", ...] = ()
+    """For a further model of a plan: the models before it, beginning with the main one."""
+    main_report: Report | None = None
+    """For a further model of a plan: what the main one shows."""
 
     @cached_property
     def columns(self) -> list[str]:

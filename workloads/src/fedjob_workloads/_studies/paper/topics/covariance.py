@@ -1,12 +1,14 @@
 """Give a report the covariance matrix of its coefficients, unless that would reveal a count which the report hides.
 
 The inverse of the matrix has a sum for each two columns of the model, and so restates the tables of its factors. Any
-part of the matrix depends on all these sums, so it is hidden as a whole.
+part of the matrix depends on all these sums, so it is hidden as a whole. The folder of a run has the true counts
+anyway, so its owner still gets the matrix in Python. A project's researcher has only the report, and does not.
 """
 
 from typing import Any, Final
 
-from fedjob_operator._report.document import HIDDEN
+from fedjob_operator._report.document import HIDDEN, Report
+from fedjob_protocol._formula.functions import has_levels, source_column
 from fedjob_protocol._formula.terms import label
 from fedjob_workloads._studies.paper.by_arm import has_hidden
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -29,18 +31,61 @@ def _write(words: Wording, paper: Paper) -> Passage | None:
         return None
     if stored.reason:
         return Passage(notes=[f"there is no covariance matrix: {stored.reason}"])
-    has_small_cell = stored.smallest_cell is not None and stored.smallest_cell < paper.min_cell
-    if has_small_cell or _hides_sums_of_model(words, paper):
-        return Passage(notes=[f"the covariance matrix is hidden, as it could give away a count below {paper.min_cell}"])
     names = [f"`{name}`" if name == _TERM else name for name in names]  # a column may have that name
     records: list[dict[str, Any]] = []
     for row, name in enumerate(names):
         entries = {other: stored.lower_triangle[max(row, at)][min(row, at)] for at, other in enumerate(names)}
         records.append({_TERM: name, **entries})
-    return Passage(records={COVARIANCE: records})
+    has_small_cell = stored.smallest_cell is not None and stored.smallest_cell < paper.min_cell
+    papers = filter(None, (paper, words.main_report))  # only the main model has Table 1
+    if has_small_cell or any(_hides_sums_of_model(words, each) for each in papers):
+        remedy = "merge rare levels"
+    elif _differs_from_earlier_models(words):
+        remedy = "fit this model alone"
+    else:
+        return Passage(records={COVARIANCE: records})
+    note = f"the covariance matrix is hidden, as it could give away a count below {paper.min_cell}"
+    if words.job_results.clearance or paper.project:
+        return Passage(notes=[f"{note}; {remedy}"])
+    unshared = {**paper.unshared, COVARIANCE.name: records}
+    return Passage(
+        notes=[f"{note}; the run's owner has it in Python's report.covariance"], fields={"unshared": unshared}
+    )
 
 
-def _hides_sums_of_model(words: Wording, paper: Paper) -> bool:
+def _differs_from_earlier_models(words: Wording) -> bool:
+    """Return whether a further model has other rows or cut points, so that two matrices may differ by few patients."""
+    if not words.earlier:
+        return False
+    main = words.earlier[0]
+    subsets = {model.settings.subset.key if model.settings.subset else None for model in (words, main)}
+    own, of_main = ({name for name, rows in model.result.flow.missing.items() if rows} for model in (words, main))
+    flow = words.result.flow
+    knows_gaps = not flow.joins_exclusions and (bool(own) or flow.eligible == flow.analysed)
+    required, required_by_main = ({node.key for node in model.selection.required} for model in (words, main))
+    are_nested = required <= required_by_main or required_by_main <= required or (knows_gaps and own == of_main)
+    if len(subsets) > 1 or not are_nested or flow.analysed != main.result.flow.analysed:
+        return True
+    earlier = {key: columns for model in words.earlier for key, columns in _computed_groups(model).items()}
+    of_main_model = _computed_groups(main)
+    return any(
+        key != other and columns & earlier[other]
+        for key, columns in _computed_groups(words).items()
+        if key not in of_main_model
+        for other in earlier
+    )
+
+
+def _computed_groups(words: Wording) -> dict[str, frozenset[str]]:
+    """Return the columns of each variable that has a condition or a cut, by its key."""
+    return {
+        variable.key: variable.columns
+        for variable in words.selection.variables
+        if not source_column(variable) and any(map(has_levels, variable.walk()))
+    }
+
+
+def _hides_sums_of_model(words: Wording, paper: Report) -> bool:
     """Return whether the report hides a figure of the analysed rows, or of a variable that the model has."""
     if paper.min_cell <= 1:  # only figures that the sites have not sent are missing
         return False
