@@ -33,16 +33,20 @@ def estimates(report):
 def test_masks_change_no_model_but_end_one_whose_site_they_cannot_hide(table):
     models = {
         "by grade": "pressure ~ factor(grade) + stage",
-        "one site": {"subset": "centre == 1"},
-        "nobody": {"formula": "pressure ~ crp", "subset": "age > 200"},
+        "one site": {"formula": "pressure ~ grade + log(years) + stage", "subset": "centre == 1"},
+        "nobody": {"formula": "pressure ~ grade + crp + arm", "subset": "age > 200"},
     }
     with pytest.warns(fedjob.FedjobWarning, match="model 'nobody' has no result"):
         job = fedjob.Job.from_tables(
             FILES, formula="pressure ~ grade", models=models, privacy={"secureAggregation": {}}
         )
 
-    report = job.run().report()
+    run = job.run()
+    report = run.report()
 
+    (totals,) = run.rounds().details[0].survey.sites
+    counted = {column.key: column.counted for column in totals.summary.columns}
+    assert (counted["years"], counted["pressure"]) == (0, len(table))
     assert estimates(report) == pytest.approx([*smf.ols("pressure ~ grade", table).fit().params])
     by_grade = smf.ols("pressure ~ C(grade) + stage", table).fit()
     assert estimates(report.models["by grade"]) == pytest.approx([*by_grade.params])
@@ -64,3 +68,17 @@ def test_the_guides_call_and_manifest_are_the_same_study():
         assert estimates(model) == estimates(names["report"].models[name])
     with pytest.raises(fedjob.ManifestError, match="whose order a cluster loses"):
         job.replace(strategy={"parameters": {"models": {"short": "ill ~ arm"}}}).run()
+
+
+def test_by_is_an_expression_only_if_no_column_has_that_name(table):
+    table["age>65"] = table.arm
+    for centre, file in enumerate(FILES):
+        table[table.centre == centre].to_csv(file, index=False)
+
+    report = fedjob.fit("pressure ~ age", FILES, by="age>65", models={"computed": {"by": "age >= 50"}})
+
+    def sizes(model):
+        return [line["count"] for line in model.baseline if line["variable"] == "(rows)" and line["group"]]
+
+    assert sizes(report) == [*table.groupby("arm").size()]
+    assert sizes(report.models["computed"]) == [*table.groupby(table.age >= 50).size()]

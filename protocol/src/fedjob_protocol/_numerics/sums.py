@@ -67,6 +67,11 @@ def added(vectors: Iterable[Mapping[str, int]]) -> dict[str, int]:
     return dict(sorted(total.items()))
 
 
+def is_blinded(count: int) -> bool:
+    """Return whether a site has added 256 random bits to the total of a count."""
+    return abs(count) >= ONE
+
+
 def power_sums(count: int, mean: float, squared_deviations: float) -> tuple[int, int]:
     """Return Σx and Σx² in units of 2^-128, from the mean and the sum of the squared deviations from it.
 

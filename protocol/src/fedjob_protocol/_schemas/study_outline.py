@@ -66,6 +66,10 @@ class SiteOutline(Answer):
     analysed: Count
     is_partition: bool = False
     inputs: tuple[InputOutline, ...]
+    blinded_inputs: tuple[int, ...] = Field(default=(), exclude=True)
+    """Under masks: the positions of the inputs that describe a model for which the site has no rows."""
+    blinds_rows: bool = Field(default=False, exclude=True)
+    """Under masks: true if only further models have rows here."""
 
 
 def value_hash(key: str) -> int:

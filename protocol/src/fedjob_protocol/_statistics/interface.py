@@ -32,6 +32,9 @@ EXAMPLES: Final = "examples"
 """The channel of a masked answer with the client's number of examples, which is not masked."""
 SCHEMA: Final = "schema"
 """The optional channel of a masked answer with a table's declared columns. They must be the same at all sites."""
+BLINDED: Final = "blinded"
+"""The optional names of those sums of a masked answer whose totals nobody may read, since too few sites may have a part
+in them. The party sends secret random numbers in their place. This list stays at the site."""
 
 QuestionT = TypeVar("QuestionT", bound=Message)
 ResultT = TypeVar("ResultT")
@@ -86,6 +89,9 @@ class StatisticSite(Protocol):
 
     def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
         """Return the declared columns of its table, and its summary as integers by name."""
+
+    def blinded_columns(self) -> frozenset[str]:
+        """Return the keys of the columns whose sums are `BLINDED`."""
 
     def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
         """Describe the values that the job computes from the columns of its table."""

@@ -16,10 +16,10 @@ from typing_extensions import override
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._records.provenance import Provenance, SurveyedProvenance
-from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA, Inquiry, Statistic, StatisticSite
+from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, SCHEMA, Inquiry, Statistic, StatisticSite
 from fedjob_protocol._survey.mismatches import other_designs
 from fedjob_protocol._survey.pooling import next_question, pool
-from fedjob_protocol._survey.totals import pool_totals, survey_layout, without_figures
+from fedjob_protocol._survey.totals import figure_names, pool_totals, survey_layout, without_figures
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
@@ -67,7 +67,10 @@ class SurveyStatistic(Statistic[Question, PooledSurvey]):
         if not state.is_masked:
             return {self.answer_channel: site.summary(state.question)}
         schema, sums = site.summary_sums()
-        return {EXAMPLES: sums["rows"], SCHEMA: schema, **sums}
+        answer: dict[str, Any] = {EXAMPLES: sums["rows"], SCHEMA: schema, **sums}
+        if schema.design.has_several_samples:
+            answer[BLINDED] = figure_names(schema, site.blinded_columns())
+        return answer
 
     @override
     def agreed(self, state: SurveyState) -> tuple[object, ...]:

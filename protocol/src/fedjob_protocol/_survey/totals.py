@@ -5,10 +5,11 @@ vector, whose entries have names such as ``column/'age'/missing``. Their common 
 Its layout follows from the *blank*: a summary with the columns and values that the manifest declares, and no figures.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.sums import is_blinded
 from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.preparation import Preparation
@@ -66,6 +67,13 @@ def survey_layout(blank: SiteSummary) -> list[str]:
     return names
 
 
+def figure_names(blank: SiteSummary, keys: Collection[str]) -> list[str]:
+    """Return the entries of some columns, but for the flags of undeclared values, without which a fit may be wrong."""
+    prefixes = tuple(place for place, column in places(blank) if column.key in keys)
+    kept = {place + flag for place in prefixes for flag in ("unlisted", "unlisted_rare")}
+    return [name for name in survey_layout(blank) if name.startswith(prefixes) and name not in kept]
+
+
 def sample_figures(summary: SiteSummary) -> dict[str, int]:
     """Return the entries about a project's sample; other jobs have none."""
     if summary.sample is None:
@@ -121,6 +129,9 @@ def pool_totals(
         if column in blank.columns and totals[f"{place}unlisted"]
     )
     warnings = tuple(line.replace(ALL_SITES, SOME_SITE, 1)[:MAX_MESSAGE] for line in survey.warnings)
+    if blinded := [repr(column.name) for place, column in places(blank) if is_blinded(totals[f"{place}counted"])]:
+        problem = f"the sites were not compared in {shortened(blinded, 8)}, as some site has no rows for a model"
+        warnings = (f"{problem}; check the units and codes yourself"[:MAX_MESSAGE], *warnings)[:MAX_NOTES]
     errors = (*unlisted, *survey.errors)[:MAX_NOTES]
     survey = survey.model_copy(update={"basis": Basis.TOTALS, "warnings": warnings, "errors": errors})
     return survey, None if unlisted else preparation
@@ -139,10 +150,14 @@ def without_figures(survey: TableSurvey) -> TableSurvey:
 
 def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> ColumnSummary:
     """Fill a blank column with the totals of its entries."""
+    has_others = bool(totals[f"{place}unlisted_rare"])
+    if is_blinded(totals[f"{place}counted"]):  # any declared level may occur
+        levels = blank.levels if blank.kind is Kind.CATEGORY else ()
+        unknown = {"is_masked": True, "levels": levels, "has_rare": has_others, "has_unknown": has_others}
+        return blank.model_copy(update=unknown)
     rows = {level.key: _clamped_count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
     rare = [key for key in rows if totals[f"{place}rare/{key}"]]
     counted = _clamped_count(totals[f"{place}counted"])
-    has_others = bool(totals[f"{place}unlisted_rare"])
     if blank.kind is Kind.NUMBER and sum(rows.values()) < counted:  # numbers have levels only if all are 0 or 1
         rows = dict.fromkeys(rows, 0)
         rare = []

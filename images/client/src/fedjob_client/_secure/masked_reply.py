@@ -24,7 +24,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.party_api import PartyView
 from fedjob_protocol._numerics.sums import added
 from fedjob_protocol._privacy.masks import wide_bytes
-from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA
+from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, SCHEMA
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.algorithms import AlgorithmError
 
@@ -88,6 +88,8 @@ class MaskedReply(Replies):
             return TrainerFailed(reason=Reason.TABLE_MISMATCH, message=str(error))
 
         sums = added(_summands(contribution) for contribution in contributions.values())
+        for contribution in contributions.values():
+            sums |= {name: self._noise(context, name) for name in contribution.get(BLINDED, ())}
         all_names = {name for contribution in contributions.values() for name in contribution}
         announced_names = statistic.announced(all_names)
         has_fixed_layout = announced_names is None  # otherwise the order of the sums follows from the roster
@@ -106,10 +108,14 @@ class MaskedReply(Replies):
             layout=lambda roster: statistic.layout(replace(state, roster=roster)),
         )
 
+    def _noise(self, context: str, name: str) -> int:
+        """Return 256 secret bits. They are the same after a restart, when the input must match its seal."""
+        return int(self._handshake.job.party.identity.tag(f"{BLINDED} {context}", name.encode()), 16)
+
 
 def _summands(contribution: Mapping[str, Any]) -> dict[str, int]:
     """Return the integers of a contribution that go into the sum."""
-    names = contribution.keys() - {EXAMPLES, SCHEMA}
+    names = contribution.keys() - {EXAMPLES, SCHEMA, BLINDED}
     # A name with the value None is announced, but not summed. Earlier releases lack it in their inputs, and after an
     # upgrade a party has to repeat its input bit for bit.
     return {name: contribution[name] for name in names if contribution[name] is not None}

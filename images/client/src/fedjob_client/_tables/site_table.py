@@ -65,6 +65,8 @@ class SiteTable:
     """The number of images that cannot be read, or of empty texts."""
     only_described: frozenset[str] = frozenset()
     """Keys of the columns that no model uses. If one has a small group, the site withholds it and still takes part."""
+    blinded_columns: frozenset[str] = frozenset()
+    """Keys of the columns that are surveyed in a sample of which this site has no row, so that it hides no other."""
     label_guess: Literal["Site", "Survey"] | None = None
     """The source of the choice between classes and values, if neither the model nor the settings say."""
 

@@ -72,6 +72,10 @@ class AnsweringSite:
         blank, sums = self._table().figures()
         return self._with_provenance(blank), sums
 
+    def blinded_columns(self) -> frozenset[str]:
+        """Return the keys of the columns whose totals may be those of too few sites."""
+        return self._table().site.blinded_columns
+
     def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
         """Describe the values that the job computes from the table's columns."""
         table = self._table()

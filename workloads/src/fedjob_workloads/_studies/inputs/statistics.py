@@ -21,7 +21,7 @@ from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, plan_in
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._statistics.comparison import may_compare
-from fedjob_protocol._statistics.interface import EXAMPLES, Inquiry, StatisticSite, SurveyCheck
+from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Inquiry, StatisticSite, SurveyCheck
 from fedjob_protocol._statistics.survey import distinct_names
 from fedjob_protocol._survey.flags import THIS_SITE
 from fedjob_protocol._survey.mismatches import Findings
@@ -32,7 +32,13 @@ from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError,
 from fedjob_protocol.wire import Message
 from fedjob_workloads._studies.inputs.findings import described, masked_findings, plain_findings
 from fedjob_workloads._studies.inputs.flags import InputFlag, flag_layout, flags_against_totals
-from fedjob_workloads._studies.inputs.totals import PooledOutline, outline_layout, outline_sums, pooled_outline
+from fedjob_workloads._studies.inputs.totals import (
+    PooledOutline,
+    blinded_sums,
+    outline_layout,
+    outline_sums,
+    pooled_outline,
+)
 
 _OMISSION: Final = "the sites were not compared in the subset, dates and computed terms"
 
@@ -113,7 +119,10 @@ class InputSurvey(SurveyCheck[AskedInputs]):
         outline = site.outline(state.question.inputs)
         if not state.is_masked:
             return {self.answer_channel: outline}
-        return {EXAMPLES: outline.analysed, **outline_sums(outline)}
+        answer: dict[str, Any] = {EXAMPLES: outline.analysed, **outline_sums(outline)}
+        if blinded := blinded_sums(state.question.inputs, outline):
+            answer[BLINDED] = blinded
+        return answer
 
     @override
     def update(self, state: OutlineState, totals: Totals) -> OutlineState:

@@ -14,7 +14,7 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_protocol._numerics.sums import from_fixed, to_fixed
+from fedjob_protocol._numerics.sums import from_fixed, is_blinded, to_fixed
 from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
 from fedjob_protocol._schemas.study_outline import LARGEST_FIGURE, VALUE_HASHES, KeptRows, Quartiles, SiteOutline
 from fedjob_protocol._tables.summary import Count
@@ -76,10 +76,19 @@ def outline_sums(site: SiteOutline) -> dict[str, int]:
     return dict(sums)
 
 
+def blinded_sums(inputs: Sequence[StudyInput], site: SiteOutline) -> list[str]:
+    """Return the entries whose totals a site makes unreadable, since it has no rows for their model."""
+    prefixes = tuple(f"{position}/" for position in site.blinded_inputs)
+    of_main_model = ["kept", "offered"] if site.blinds_rows else []
+    return [*of_main_model, *(name for name in outline_layout(inputs) if name.startswith(prefixes))]
+
+
 def pooled_outline(inputs: Sequence[StudyInput], totals: Mapping[str, int]) -> PooledOutline:
     """Read the total of the vectors."""
     sums = Counter(totals)
     rows = KeptRows(_clamped_count(sums["kept"]), _clamped_count(sums["offered"]))
+    if is_blinded(sums["kept"]):
+        rows = KeptRows(kept=0, offered=0)
     pooled = (_pooled_input(study_input, position, sums) for position, study_input in enumerate(inputs))
     return PooledOutline(rows=rows, inputs=tuple(pooled))
 
@@ -96,6 +105,8 @@ def mean_quartiles(patients: int, sum_of_medians: float, sum_of_ranges: float) -
 
 
 def _pooled_input(study_input: StudyInput, position: int, sums: Counter[str]) -> PooledInput:
+    if is_blinded(sums[f"{position}/patients"]):
+        return PooledInput(input=study_input)
     sites_by_value = {}
     if study_input.named_values:
         for value in range(VALUE_HASHES):

@@ -34,7 +34,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.totals import mean_quartiles
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
-from fedjob_workloads._studies.site.surveyed_rows import in_any
+from fedjob_workloads._studies.site.surveyed_rows import in_any, lacks_sample, may_blind
 
 MOST_VALUES: Final = 30
 """The limit on common values to compare. With more, some differ between sites by chance, and hashes coincide."""
@@ -54,15 +54,23 @@ def site_outline(
     selections = {model: each.selection for model, each in frames.items()}
     asked = set(inputs)
     outlines = {}
+    blinded = []
+    blinds = may_blind(frames.values())
     is_in_project = frame.consent.clearance is not None
     for study_input, (expression, models) in plan_inputs(selections, is_in_project=is_in_project).items():
         if study_input in asked:
-            outliner = _Outliner([frames[model] for model in models], limits)
+            sharing = [frames[model] for model in models]
+            is_of_all_rows = study_input.kind in (InputKind.SUBSET_COLUMN, InputKind.SUBSET_DURATION)
+            if blinds and not is_of_all_rows and lacks_sample(sharing):
+                blinded.append(study_input)
+            outliner = _Outliner(sharing, limits)
             outlines[study_input] = outliner.outline(study_input, expression)
     return SiteOutline(
         rows=KeptRows(kept=0, offered=0) if is_in_project else KeptRows(kept=frame.eligible, offered=frame.offered),
         analysed=1 if is_in_project else int(in_any(frames.values()).sum()),
         is_partition=is_partition,
+        blinded_inputs=tuple(position for position, study_input in enumerate(inputs) if study_input in blinded),
+        blinds_rows=blinds and not len(frame),
         inputs=tuple(outlines.get(study_input, InputOutline()) for study_input in inputs),
     )
 

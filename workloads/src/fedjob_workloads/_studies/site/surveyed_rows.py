@@ -5,6 +5,10 @@ survey finds every level that a model needs, and sums no value that the study le
 
 A project's rules judge each frame, but not their union. There the first frame that uses a column stands for all; the
 project declares the levels anyway. All flags here have an entry for each row that the site offers.
+
+Masks hide a site only among others that have rows, and the survey precedes the count of each model's sites. So a site
+without rows for a model *blinds* its sums, which makes their totals unreadable. A readable total then has a part from
+every site that has any rows, and the engine ensures that those are enough.
 """
 
 from collections.abc import Collection
@@ -14,6 +18,9 @@ import numpy as np
 
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._formula.functions import unwrapped
+from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.model_frame import Frame
 
@@ -45,6 +52,42 @@ def rows_of_survey(frames: Collection[Frame], *, is_plan: bool) -> Array:
     if is_plan and any(frame.consent.clearance for frame in frames):
         flags[:] = True
     return flags
+
+
+def may_blind(frames: Collection[Frame]) -> bool:
+    """Return whether a site counts towards ``minParties`` by the rows of any of its frames, outside a project."""
+    return any(len(frame) and frame.consent.is_masked and frame.consent.clearance is None for frame in frames)
+
+
+def lacks_sample(frames: Collection[Frame]) -> bool:
+    """Return whether one of the frames that share a sum is empty here, and may add rows to that sum elsewhere."""
+    present = [frame.selection for frame in frames if len(frame)]
+    absent = [frame.selection for frame in frames if not len(frame)]
+    return not all(any(_lies_within(inner, outer) for outer in present) for inner in absent)
+
+
+def blinded_columns(frames: Collection[Frame]) -> frozenset[str]:
+    """Return the keys of the columns whose sums this site blinds."""
+    if not may_blind(frames):
+        return frozenset()
+    users: dict[str, list[Frame]] = {}
+    for frame in frames:
+        for key in frame.selection.surveyed:
+            users.setdefault(key, []).append(frame)
+    return frozenset(key for key, sharing in users.items() if lacks_sample(sharing))
+
+
+def _lies_within(inner: Selection, outer: Selection) -> bool:
+    """Return whether each row of one model is a row of another, in any table."""
+    has_variables = {node.key for node in outer.required} <= {node.key for node in inner.required}
+    return has_variables and _conditions(outer.parameters.subset) <= _conditions(inner.parameters.subset)
+
+
+def _conditions(subset: Node | None) -> set[str]:
+    if subset is None:
+        return set()
+    node = unwrapped(subset)
+    return {key for part in node.arguments for key in _conditions(part)} if node.is_call("&") else {node.key}
 
 
 def only_in(column: Column, rows: Array) -> Column:

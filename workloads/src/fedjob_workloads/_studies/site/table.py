@@ -59,7 +59,7 @@ from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outline import site_outline
-from fedjob_workloads._studies.site.surveyed_rows import only_in, rows_of_survey, surveyed_rows
+from fedjob_workloads._studies.site.surveyed_rows import blinded_columns, only_in, rows_of_survey, surveyed_rows
 
 Screen: TypeAlias = Callable[[Table, Selection, Mapping[str, Values], Array | None], None]
 """A strict site's check of a study, given the columns that it reads and the patient of each row."""
@@ -94,6 +94,7 @@ class StudyTable(SiteTable):
         self.frame = self.frames[MAIN]
         selections = [frame.selection for frame in self.frames.values()]
         self.surveyed_rows = surveyed_rows(self.frames.values())
+        self.blinded_columns = blinded_columns(self.frames.values())
 
         forbids_small_groups = consent.min_cell > 1
         if forbids_small_groups:  # a small group in a column that only Table 1 reads is withheld, and not refused
