@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 import fedjob
+from fedjob_operator._report.workload import workload_attributes
+from fedjob_protocol._field_descriptions import field_descriptions
 from generator.markdown import code, fence, page, table
 
 FIRST = ("Job", "Run", "open", "Model", "Report", "Records")
@@ -56,9 +58,26 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
             rows.append([code(name), code(ast.unparse(method.returns or ast.Constant(None))), _text(method)])
         else:
             blocks += [f"### {node.name}.{name}", _signature(name, method), _text(method)]
+    if node.name == fedjob.Report.__name__:  # it gets these through __getattr__, so its source lacks them
+        for name, attribute in sorted(workload_attributes().items()):
+            link = f"[{code(name)}](#report{name})" if attribute.record else code(name)
+            rows.append([link, code("Records"), attribute.description])
+        blocks += _record_keys()
     if rows:
         yield table(["attribute", "type", "meaning"], rows)
     yield from blocks
+
+
+def _record_keys() -> Iterator[str]:
+    for name, attribute in sorted(workload_attributes().items()):
+        if attribute.record:
+            meanings = field_descriptions(attribute.record)
+            yield f"### Report.{name}"
+            keys = [key for key, field in attribute.record.model_fields.items() if not field.exclude]
+            if meanings.keys() >= set(keys):
+                yield table(["key", "meaning"], ([code(key), meanings[key]] for key in keys))
+            else:
+                yield f"Each record has the keys {', '.join(map(code, keys))}."
 
 
 def _signature(name: str, node: ast.FunctionDef) -> str:
