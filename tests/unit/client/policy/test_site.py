@@ -152,6 +152,17 @@ def test_a_site_can_check_a_job_before_it_joins(policy, tmp_path, capsys):
         main(["check", str(job)])
 
 
+def test_a_check_names_the_invalid_model_of_a_plan(policy, tmp_path):
+    job = tmp_path / "job.yaml"
+    job.write_text(
+        "spec: {model: {name: none}, data: {name: digits}, clientGroups: [{name: sites}], strategy: "
+        "{name: Study, parameters: {formula: ill ~ age, models: [{name: imputed, missing: mice}]}}}",
+        encoding="utf-8",
+    )
+    with pytest.raises(SystemExit, match=r"spec.strategy.parameters: .*model 'imputed': missing: multiple imputation"):
+        main(["check", str(job), "--site", str(policy)])
+
+
 def test_the_audit_log_has_a_line_for_each_task(tmp_path):
     log = AuditLog(tmp_path / "audit.jsonl")
     log.add(Entry(at=at(0), server="http://a", job="job", task="train", round=3, sent_bytes=17))

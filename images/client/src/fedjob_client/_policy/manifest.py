@@ -18,9 +18,11 @@ from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
 from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.algorithm_traits import parameters_for_sites
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol._storage.yaml_files import YamlError, read_manifest
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
@@ -101,6 +103,11 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, ClientCon
         raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
     except YamlError as error:
         raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
+    try:
+        parameters_for_sites(spec.strategy.name, spec.strategy.parameters)
+    except ValidationError as error:
+        problems = field_errors(error, "spec", "strategy", "parameters")
+        raise SettingsError(f"{manifest} is not a valid manifest: {problems}") from None
     for wanted in configs:
         try:
             algorithm = _with_allowed_traits(site, _named_algorithm(spec, wanted))
