@@ -30,7 +30,7 @@ from fedjob_workloads._studies.rounds import roll_call
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun, OpenTask
 from fedjob_workloads._studies.rounds.roll_call import ROLL_CALL
-from fedjob_workloads._studies.rounds.task import Memory, prefixed
+from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.order import SECTIONS
 from fedjob_workloads._studies.sections.table_one import TableOneSection
@@ -83,7 +83,7 @@ class Progress:
         totals_by_task = _by_task(totals.values)
         if self._is_roll_call:
             memory = roll_call.update(totals_by_task[ROLL_CALL], totals.weights)
-            return state.replace(arrays=prefixed(ROLL_CALL, _as_arrays(memory)))
+            return state.replace(arrays=prefixed(ROLL_CALL, as_arrays(memory)))
         tasks = self._round
         memories = dict(self._memories)
         failures: dict[str, Exception] = {}
@@ -96,7 +96,7 @@ class Progress:
         notes = dict(self._notes)  # a copy, since a commit may be repeated
         for model, failure in failures.items():
             self._record(notes, model, failure)
-        return state.replace(arrays=_as_arrays(_joined(memories)), notes=notes)
+        return state.replace(arrays=as_arrays(_joined(memories)), notes=notes)
 
     def is_complete(self) -> bool:
         """Return whether no model has an open task."""
@@ -179,7 +179,7 @@ class Progress:
 
     def _checked(self, memory: Memory) -> Memory:
         """Fail a plan's model for a memory that no checkpoint could hold."""
-        if self._is_plan and not all(np.isfinite(array).all() for array in _as_arrays(memory).values()):
+        if self._is_plan and not all(np.isfinite(array).all() for array in as_arrays(memory).values()):
             raise AlgorithmError("its figures are not finite; look for extreme values, or use fewer terms")
         return memory
 
@@ -202,10 +202,6 @@ def _check_dot(here: Selection, common: Selection) -> None:
     if differing := sorted(here.surveyed ^ common.surveyed):
         problem = f"only some sites can use {shortened(differing, 5)}, which the dot stands for"
         raise AlgorithmError(f"{problem}; list that in data.parameters.ignore")
-
-
-def _as_arrays(memory: Memory) -> dict[str, Any]:
-    return {name: np.array(value, dtype=np.float64, order="C") for name, value in memory.items()}
 
 
 def _joined(by_task: Mapping[str, Memory]) -> dict[str, Any]:

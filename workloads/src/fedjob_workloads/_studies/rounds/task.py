@@ -9,6 +9,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 
+import numpy as np
+
 from fedjob_protocol.algorithms import Sum
 from fedjob_workloads._studies.design.model_frame import Frame
 
@@ -32,6 +34,11 @@ class Task(ABC):
     @abstractmethod
     def update(self, memory: Memory, totals: Memory) -> Memory:
         """Return the whole next memory, or raise `AlgorithmError`."""
+
+
+def as_arrays(memory: Memory) -> dict[str, Any]:
+    """Return copies of some entries, in the form in which a task gets them back."""
+    return {name: np.array(value, dtype=np.float64, order="C") for name, value in memory.items()}
 
 
 def within(memory: Memory, prefix: str) -> dict[str, Any]:

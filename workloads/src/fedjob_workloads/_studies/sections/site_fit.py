@@ -19,7 +19,7 @@ from fedjob_workloads._studies.regression.glm import GlmLikelihood, site_interce
 from fedjob_workloads._studies.regression.negative_binomial import NegativeBinomialFit
 from fedjob_workloads._studies.regression.ordinal import OrdinalLikelihood
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, as_arrays
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.sections.models import model_of
 
@@ -70,10 +70,6 @@ def _run_locally(task: Task, frame: Frame) -> Memory:
     """Take all steps of a task with this site as the only one. A fit ends after `MAX_STEPS` at the latest."""
     memory: Memory = {}
     while DONE not in memory:
-        totals = _as_arrays(task.contribute(memory, frame))
-        memory = _as_arrays(task.update(memory, totals))
+        totals = as_arrays(task.contribute(memory, frame))
+        memory = as_arrays(task.update(memory, totals))
     return memory
-
-
-def _as_arrays(entries: Memory) -> Memory:
-    return {name: np.array(value, dtype=np.float64) for name, value in entries.items()}
