@@ -53,6 +53,7 @@ def _study(formula, *columns, cohort="logistic", **parameters):
 
 
 _CAUSES = {"formula": "Surv(days, state) ~ smoker + age", "positive": ["relapse"], "competing": ["death"]}
+_PUBLISHED = {"coefficients": {"age": 0.05}, "survival": [0.98]}
 _PLAN = {
     "formula": "Surv(days, died) ~ smoker + weight",
     "by": "smoker",
@@ -66,9 +67,13 @@ _PLAN = {
         {"name": "adjusted curves", "effect": "smoker", "times": [2]},
         {"name": "periods", "periods": [2]},
         {"name": "weighted", "formula": "died ~ smoker", "propensity": "smoker ~ age + ward", "estimand": "ATO"},
-        {"name": "weighted curves", "propensity": "smoker ~ age"},
+        {"name": "weighted curves", "propensity": "smoker ~ age", "times": [2]},
+        {"name": "within sites", "formula": "died ~ smoker + age + strata(.site)", "effect": "smoker", "robust": True},
+        {"name": "cause-specific", **_CAUSES},
         {"name": "competing", **_CAUSES, "model": "finegray", "times": [2]},
         {"name": "validated", "formula": "died ~ smoker + age", "validation": {"method": "Apparent"}},
+        {"name": "published", "formula": "Surv(days, died) ~ age", "times": [2], "validation": _PUBLISHED},
+        {"name": "left out", "formula": "died ~ age", "validation": {"method": "LeaveSiteOut"}},
         {"name": "counts", "formula": "days ~ smoker + age", "model": "negbin"},
         {"name": "subgroup", "subset": "older"},
     ],
@@ -94,7 +99,8 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
         cohort="cox",
         columns=(_SMOKER, {"name": "days"}, {"name": "died"}),
         families=("logistic", "finegray", "negbin"),
-        statistics={"allowSmallGroups": True},  # or members would join small groups of predicted risks
+        # Without the first, members would join small groups of predicted risks.
+        statistics={"allowSmallGroups": True, "allowSiteEstimates": True},
     ),
     "trees of several classes": Subject(
         "Boosting",

@@ -31,17 +31,20 @@ def apply_with_tables(kubectl, job, folder):
     kubectl.apply(job)
 
 
-def report_from_cluster(kubectl, folder, files, formula, *options):
+def report_from_cluster(kubectl, folder, files, formula, *options, **settings):
     """Draft a study with options of `init`, run it here and on the cluster, and return the report of both."""
     ask = partial(ask_in, folder)
     ask("init", "--formula", formula, *options, *(f"--table={file}" for file in files))
-    local = ask("run", "job.yaml", "--dir", "local")["status"]
-    apply_with_tables(kubectl, read_document(folder / "job.yaml"), folder)
+    job = read_document(folder / "job.yaml")
+    job["spec"]["strategy"]["parameters"] |= settings
+    local = ask("run", write_manifest(folder, job), "--dir", "local")["status"]
+    apply_with_tables(kubectl, job, folder)
     status = kubectl.wait_for_job("study", is_complete, "Complete", 2 * JOB_SECONDS)
     assert (status["model"]["digest"], status.get("warnings")) == (local["model"]["digest"], local.get("warnings"))
     report, expected = ask("report", "study", "-n", kubectl.namespace), ask("report", "local")
     for key in ("coefficients", "table1", "rows", "warnings"):
         assert report[key] == expected[key]
+    assert report.get("overview") == expected.get("overview")
     assert "95 % CI" in command(FEDJOB, "watch", "study", "-n", kubectl.namespace, cwd=folder, seconds=JOB_SECONDS)
     return report
 
@@ -52,6 +55,25 @@ def test_a_formula_goes_from_four_files_to_the_report_of_the_local_run(kubectl, 
     report = report_from_cluster(kubectl, tmp_path, files, "ill ~ smoker + age + .site", "--by=smoker")
     assert next(item["low"] for item in report["coefficients"] if item["term"] == "age") > 0
     assert any("island" in each["message"] for each in kubectl.job("study")["status"]["warnings"])
+
+
+def test_a_plan_keeps_its_order_and_its_removed_settings(kubectl, tmp_path):
+    files = [write_table(tmp_path / f"{name}.csv", columns) for name, columns in cohorts().items()]
+    plan = {
+        "subset": "older",
+        "derived": [{"name": "older", "expression": "age >= 50"}],
+        "labels": {"smoker": "Smoking", "ill": "Illness"},
+        "models": [
+            {"name": "weighted", "propensity": "smoker ~ age + ward", "without": ["siteEstimates"]},
+            {"name": "standardised", "formula": "ill ~ smoker + age + strata(.site)", "effect": "smoker"},
+            {"name": "all ages", "without": ["subset"]},
+        ],
+    }
+    report = report_from_cluster(kubectl, tmp_path, files, "ill ~ smoker", "--by=smoker", **plan)
+    ratios = [each for each in report["overview"] if each["measure"] == "odds ratio"]
+    assert [each.get("model") for each in ratios] == [None, "weighted", "standardised", "all ages"]
+    assert ratios[-1]["rows"] > ratios[0]["rows"]
+    assert sum(each["measure"] == "risk difference" for each in report["overview"]) == 2
 
 
 def test_the_indomethacin_trial_has_the_estimate_of_r(kubectl, tmp_path):

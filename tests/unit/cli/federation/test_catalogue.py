@@ -256,3 +256,18 @@ def test_an_expression_in_by_becomes_a_derived_column():
     definitions = {each["name"]: each["expression"] for each in parameters["derived"]}
     groups = [definitions[model["by"]] for model in (parameters, *parameters["models"])]
     assert groups == ["age > 65", "age > 50", "age > 65"]
+
+
+def test_a_plan_declares_the_columns_of_all_models():
+    models = [
+        {"name": "weighted", "propensity": "sex ~ older + factor(stage)"},
+        {"name": "size", "formula": "weight ~ sex"},
+    ]
+    study = {"derived": [{"name": "older", "expression": "age > 60"}], "models": models}
+    columns = drafted(OFFERS, "ill ~ sex", study=study).document["spec"]["privacy"]["columns"]
+    assert [column["name"] for column in columns] == ["age", "ill", "sex", "stage", "weight"]
+    assert columns[3]["categories"] == ["1", "2", "3"]
+    with pytest.raises(fedjob.FedjobError, match="height"):
+        drafted(OFFERS, "ill ~ sex", study={"models": [{"name": "size", "formula": "height ~ sex"}]})
+    with pytest.raises(fedjob.FedjobError, match=r"negbin.*in model 'counts'"):
+        drafted(OFFERS, "age ~ sex", study={"models": [{"name": "counts", "model": "negbin"}]})

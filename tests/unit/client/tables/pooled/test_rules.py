@@ -45,6 +45,7 @@ def test_ordinary_analyses_follow_each_other(tmp_path, is_complete):
         ("ill ~ cut(weight/(age/30)^2, c(0, 20, 30, Inf))", {}),
         ("I(weight - age) ~ age + offset(crp)", {}),
         ("stage ~ age + offset(log(as.numeric(left - admitted)))", {"model": "poisson"}),
+        ("ill ~ sex * age + strata(.site)", {"effect": "sex"}),
         ("stage ~ age + strata(.site)", {"positive": [2, 3]}),
         ("ill ~ age + a", {"subset": "sex == 'male' & smokes == 'no' & admitted >= '2030-03-01'"}),
         ("ill ~ age + sex + .site", {}),
