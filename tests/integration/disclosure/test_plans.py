@@ -12,12 +12,15 @@ from tests.support.disclosure.search import leaks
 
 WITHIN_SITES = "Surv(days, ill) ~ ward + marker + strata(.site)"
 CAUSES = {"formula": "Surv(days, end) ~ ward + marker + strata(.site)", "positive": "relapse", "competing": "death"}
+ON_A_GRID = {"formula": "Surv(days, ill) ~ ward + marker", "timeGrid": 300, "times": 300}
 METHODS = {
     "weights": {"formula": "marker ~ ward", "propensity": "ward ~ age + sex"},
     "balance": {"formula": "ill ~ ward + sex", "propensity": "ward ~ marker + age", "estimand": "ATT"},
     "weighted Cox": {"formula": WITHIN_SITES, "propensity": "ward ~ marker + sex", "estimand": "ATO"},
     "means": {"formula": "pulse ~ ward * (sex + marker)", "effect": "ward"},
     "risks": {"formula": "ill ~ ward * sex + marker", "effect": "ward"},
+    "risks within sites": {"formula": "ill ~ ward * sex + marker + strata(.site)", "effect": "ward"},
+    "means within sites": {"formula": "marker ~ ward * sex + age + strata(.site)", "effect": "ward"},
     "causes": {**CAUSES, "timeGrid": 300, "times": 300},
     "Fine and Gray": {**CAUSES, "model": "finegray"},
     "periods": {"formula": WITHIN_SITES, "effect": "ward", "periods": 300},
@@ -60,6 +63,41 @@ def test_no_combination_of_a_methods_totals_shows_fewer_than_five_patients(tmp_p
     assert result.regression
     assert all(model.result for model in result.models or ())
     assert leaks(project, "marker") == []
+
+
+@pytest.mark.slow
+def test_leaving_out_each_site_shows_no_patient(tmp_path):
+    project = LocalProject(tmp_path, patients(128, sites=4), statistics={"allowSiteEstimates": True})
+    report = project.fit("marker ~ age + sex", validation="leave-site-out").report
+    assert {record["site"] for record in report.validation} == {None, *project.sites}
+    assert leaks(project, "marker") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_groups", [False, True])
+def test_similar_stated_coefficients_show_patients_only_in_groups_of_risk(tmp_path, has_groups):
+    project = LocalProject(tmp_path, patients(), statistics={"allowQuantiles": has_groups})
+    for of_age in (0, 0.002):
+        given = {"coefficients": {"(Intercept)": 42, "pulse": 0.1, "age": of_age}}
+        assert project.fit("marker ~ pulse + age", validation=given, is_exception=True).report.validation
+    assert bool(leaks(project, "marker")) is has_groups
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("settings", [{}, {"propensity": "ward ~ age"}], ids=["baseline hazard", "weighted curves"])
+def test_sums_by_time_on_a_grid_show_no_patient(tmp_path, settings):
+    project = LocalProject(tmp_path, followed(192))
+    report = project.fit(**ON_A_GRID, by="ward", effect="ward", **settings).report
+    assert report.adjusted_survival
+    assert report.survival
+    assert leaks(project, "marker") == []
+
+
+@pytest.mark.slow
+def test_the_search_finds_the_patients_that_exact_times_show(tmp_path):
+    project = LocalProject(tmp_path, followed(96), statistics={"allowEventTimes": True})
+    project.fit("Surv(days, ill) ~ marker", times=300)
+    assert leaks(project, "marker")
 
 
 @pytest.mark.slow
@@ -139,13 +177,14 @@ def test_refusals_name_the_model_and_a_way_on(tmp_path):
     for model, words in [
         ({"formula": "ill ~ age", "validation": published}, "stated coefficients"),
         ({"formula": "marker ~ ill + I(age > 50 + 25 * ill)", "effect": "ill"}, "write it as an interaction"),
-        ({"by": "pulse == 71.3"}, "use a threshold"),
+        ({"by": "guess"}, "use a threshold"),
         ({"propensity": "ward ~ exp(pulse)"}, "huge values"),
         ({"propensity": "ward ~ I(1 / (pulse - 71.35))"}, "have a pole"),
         ({"subset": ".site != 'east'"}, "needs allowSiteEstimates"),
         ({"formula": WITHIN_SITES, "effect": "ward", "periods": [300, 330]}, "wider periods"),
     ]:
-        refusal = project.ask("marker ~ ward", models={"first": "marker ~ age", "second": model}).refusal
+        models = {"first": "marker ~ age", "second": model}
+        refusal = project.ask("marker ~ ward", derived={"guess": "pulse == 71.3"}, models=models).refusal
         assert refusal, model
         assert refusal.startswith("model 'second': ")
         assert words in refusal

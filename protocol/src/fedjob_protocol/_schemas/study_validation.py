@@ -134,6 +134,19 @@ class RiskGroup(Answer):
     squared_outcomes: float
 
 
+class RecalibratedRisk(Answer):
+    """A point of the calibration curve."""
+
+    predicted: float
+    """A prediction of the validated model, for a Cox model at the last of `times`."""
+    observed: float
+    """The risk or mean at that prediction, from a regression of the outcome on the linear predictor."""
+    low: float | None = None
+    """The lower limit of the 95 % confidence interval; `None` for a Cox model."""
+    high: float | None = None
+    """The upper limit."""
+
+
 class Performance(Answer):
     """The performance at all sites or at one, for a Cox model at one time."""
 
@@ -143,5 +156,7 @@ class Performance(Answer):
     measures: tuple[Measure, ...] = ()
     groups: tuple[RiskGroup, ...] = ()
     """The groups of the calibration plot, from the lowest predictions up."""
+    curve: tuple[RecalibratedRisk, ...] = ()
+    """The calibration curve, if the sites send no groups."""
     reason: Line | None = None
     """Why there are no figures."""

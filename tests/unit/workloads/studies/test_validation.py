@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+import statsmodels.api as sm
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_protocol._schemas.study_parameters import StudyParameters
@@ -43,7 +44,9 @@ def test_each_block_that_leaves_a_site_has_enough_patients_of_both_outcomes(shar
 
 def test_a_published_model_is_validated_and_drawn_without_small_counts():
     table = trial(600)
-    report = paper(table, "ill ~ age + stage", limits=Disclosure(), validation={"coefficients": PUBLISHED})
+    report = paper(
+        table, "ill ~ age + stage", limits=Disclosure(allow_small_groups=True), validation={"coefficients": PUBLISHED}
+    )
     risks = 1 / (1 + np.exp(1.5 - 0.03 * table.age - table.stage.map({"early": 0, "late": 0.2, "middle": 0.1})))
     ordered = np.sign(np.subtract.outer(risks[table.ill == 1].values, risks[table.ill == 0].values))
     found = measures(report)
@@ -60,14 +63,53 @@ def test_a_published_model_is_validated_and_drawn_without_small_counts():
     assert "coefficients unchanged" in report.methods
 
 
+@pytest.mark.parametrize(
+    ("outcome", "model", "family"),
+    [
+        ("ill", "logistic", sm.families.Binomial()),
+        ("visits", "poisson", sm.families.Poisson()),
+        ("pressure", "linear", sm.families.Gaussian()),
+    ],
+)
+def test_default_limits_give_the_curve_of_a_regression_in_place_of_groups(outcome, model, family):
+    table = trial()
+    given = {"coefficients": {"(Intercept)": -1.5, "age": 0.03}}
+    report = paper(table, f"{outcome} ~ age", model=model, limits=Disclosure(), validation=given)
+    curve = report.calibration_curve.to_pandas()
+    fit = sm.GLM(table[outcome], sm.add_constant(0.03 * table.age - 1.5), family).fit(tol=1e-13)
+    expected = fit.get_prediction(sm.add_constant(family.link(curve.predicted))).summary_frame()
+    assert curve[["observed", "low", "high"]].to_numpy() == pytest.approx(expected.drop(columns="mean_se").to_numpy())
+    assert "calibration" in report.figures
+    assert not report.risk_groups
+    assert "auc" not in measures(report)
+
+
+def test_the_curve_of_a_cox_model_has_its_slope_and_expects_the_observed_risk():
+    table = cohort(300)
+    given = {"coefficients": {"age": 0.05}, "survival": 0.97}
+    report = paper(table, TIMED, times=300, limits=Disclosure(allow_event_times=True), validation=given)
+    curve = np.log(-np.log(1 - report.calibration_curve.to_pandas()[["predicted", "observed"]]))
+    slope, level = np.polyfit(curve.predicted, curve.observed, 1)
+    risks = 1 - np.exp(-np.exp(level + slope * (0.05 * table.age + np.log(-np.log(0.97)))))
+    assert [slope, risks.mean()] == pytest.approx(
+        [measures(report)[name]["estimate"] for name in ("slope", "observed")]
+    )
+
+
+def test_factors_alone_are_validated_if_all_their_combinations_are_common():
+    assert paper(trial(600), "ill ~ arm + stage", limits=Disclosure(), validation="apparent").validation
+
+
 def test_without_quantiles_no_outcome_is_sent_by_risk():
-    result = studied(trial(), "ill ~ age", statistics={"allowQuantiles": False}, validation="apparent")
+    result = studied(
+        trial(), "ill ~ age", statistics={"allowQuantiles": False, "allowSmallGroups": True}, validation="apparent"
+    )
     (performance,) = result.validation
     found = {measure.name: measure.estimate for measure in performance.measures}
     assert (found["intercept"], found["slope"]) == pytest.approx((0, 1), abs=1e-9)
     assert not performance.groups
     assert "auc" not in found
-    assert any("no calibration plot" in note for note in result.notes)
+    assert any("no groups of risk" in note for note in result.notes)
 
 
 @pytest.mark.parametrize("coefficients", [{"(Intercept)": -50, "crp": 2}, {"(Intercept)": -20, "crp": 0.3}])

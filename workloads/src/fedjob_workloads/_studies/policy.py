@@ -190,8 +190,6 @@ def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
         yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
     if is_masked and (setting := rules.omitting_sites(study)):
         yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
-    if study.validation:
-        yield "The groups of risk in two similar validations can differ by one patient, and show that outcome."
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:

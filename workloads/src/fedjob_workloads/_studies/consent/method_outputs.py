@@ -12,6 +12,13 @@ from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_workloads._studies.consent.facts import StudyAtSite
 
 
+def _by_score(facts: StudyAtSite, figure: str) -> Iterator[str]:
+    """Word a figure that groups the rows by a model's score."""
+    if facts.consents.quantiles:
+        condition = "" if facts.consents.small_groups else "only by a project's exception, "
+        yield f"{condition}{figure}; two similar models can differ by one patient there"
+
+
 def _further_model(facts: StudyAtSite) -> Iterator[str]:
     if not facts.selection.parameters.has_table_one:
         yield "for each further model: the counts and the sums of a fit on its own rows, and its outcome by group"
@@ -38,8 +45,7 @@ def _weights(facts: StudyAtSite) -> Iterator[str]:
     yield "for the weights: the steps of the treatment's model, and whether a few patients carry an arm's weight"
     yield "for balance: in each arm, the sums and squares of the weights and columns, and the weighted sums"
     yield "for weighted errors: a sum for each pair of a coefficient and a column of either model"
-    if facts.consents.quantiles:
-        yield "for overlap: the rows of each arm in ten intervals of the propensity"
+    yield from _by_score(facts, "for overlap: the rows of each arm in ten intervals of the propensity")
     if facts.tells_times:
         yield "at each time, the weights of the events and of the rows at risk"
     if facts.is_survival and facts.consents.event_times:
@@ -63,9 +69,8 @@ def _validation(facts: StudyAtSite) -> Iterator[str]:
     validation = facts.selection.parameters.validation
     if validation is None:
         return
-    yield "for validation: sums of predictions, outcomes and errors, also by tenth of risk, and counts of ordered pairs"
-    if facts.consents.quantiles:
-        yield "for discrimination across sites: the rows with and without the event in blocks of similar risks"
+    yield "for validation: sums of predictions, outcomes and errors, and counts of ordered pairs"
+    yield from _by_score(facts, "for calibration and the AUC across sites: the outcomes in groups of similar risks")
     if validation.method == LEAVE_SITE_OUT and facts.consents.site_estimates:
         yield "this site's own validation, and the fits without each site, which masks do not hide"
 
@@ -102,7 +107,7 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
         ),
         limits=(
             "Each arm needs [an effective size](study-methods.md#propensity-weights) of `minCell`. The histogram "
-            "needs `allowQuantiles`."
+            "needs [consent to small groups](study-methods.md#groups-by-score)."
         ),
         lines=_weights,
     ),
@@ -122,7 +127,10 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
             "counts of ordered pairs; and the steps of a regression on the predictions. **With `LeaveSiteOut`, "
             "secure aggregation does not hide your sums.**"
         ),
-        limits="`minCell` and `allowQuantiles` apply. `LeaveSiteOut` needs `allowSiteEstimates`.",
+        limits=(
+            "`minCell` applies. The groups need [consent to small groups](study-methods.md#groups-by-score). "
+            "`LeaveSiteOut` needs `allowSiteEstimates`."
+        ),
         lines=_validation,
     ),
 )

@@ -23,6 +23,7 @@ ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
 USE_GRID: Final = "round the times with strategy.parameters.timeGrid"
 STRATIFY: Final = "add strata(.site) to the formula"
 _ALLOW_ESTIMATES: Final = "or write `statistics: {allowSiteEstimates: true}` in the site's policy"
+FOR_SCORE_GROUPS: Final = "statistics.allowQuantiles and either allowSmallGroups or, in a project, an exception"
 NO_CONSENT: Final = (
     "a Cox model across sites needs sums by the time of each event, which can reveal single rows; "
     f"{ALLOW}, {USE_GRID}, or {STRATIFY}"

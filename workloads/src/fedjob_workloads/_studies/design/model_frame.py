@@ -52,6 +52,12 @@ class Consent:
     clearance: Clearance | None = None
     """In a project: the verdict of all sites. It decides which figures are withheld, in place of `min_cell`."""
 
+    @property
+    def score_groups(self) -> bool:
+        """True if rows may be grouped by a model's score, although two similar models' groups differ by single rows."""
+        allows_small_groups = self.clearance.is_exception if self.clearance else self.min_cell == 1
+        return self.quantiles and allows_small_groups
+
 
 @dataclass(frozen=True, kw_only=True)
 class Frame:

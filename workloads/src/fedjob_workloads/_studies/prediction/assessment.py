@@ -3,6 +3,7 @@
 1. *checks*: each site only flags whether it cannot take part. If any does, no site sends a sum.
 2. *sums*: the predictions, outcomes and squared errors, the ordered pairs within each site, and the tenths of risk.
 3. Side by side: the fits of the calibration *intercept* and *slope*, and the *histogram* for pairs across sites.
+   The slope's fit of a Cox model has no intercept, so for a curve, a fit of its *level* follows.
 
 A site's *frame* has its analysed rows, and the *view* has the results of earlier rounds. A Cox model is assessed at a
 *horizon*. `measures` turns the totals into the results.
@@ -22,11 +23,12 @@ from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_validation import RiskGroup
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.prediction import concordance, limits, recalibration
 from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
 from fedjob_workloads._studies.prediction.risk_model import Observed, RiskModel, observed
-from fedjob_workloads._studies.regression.fit import NewtonFit
+from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
 
@@ -35,6 +37,10 @@ STEEP: Final = "steep"
 OBSTACLES: Final = {
     "extreme": "some predictions are too extreme to compute; check the coefficients and the units of the columns",
     STEEP: "at some site, the predictions single out a few patients; check the coefficients and the columns' units",
+    "rare": (
+        "its errors would show the outcomes of a rare combination of factors at some site; merge levels, use a model "
+        "with a measurement such as age, or ask for allowSmallGroups or, in a project, an exception"
+    ),
     "short": "some site has followed no patient until that time; state an earlier one",
     "few": "some site has too few patients with or without the event by that time; state another one",
     "repeats": "some patients have several rows, for which its errors do not allow; keep one with a subset",
@@ -53,8 +59,10 @@ class Assessment:
     models: Mapping[int, RiskModel]
     """The model that scores the rows of each client that takes part."""
     horizon: float | None
-    has_groups: bool
+    has_groups: bool = False
     """True if outcomes by risk are sent, which needs all sites' consent."""
+    has_curve: bool = False
+    """True if the slope's regression is drawn in place of those groups."""
 
     def memory(self, stage: str) -> Memory:
         """Return the memory of one of the tasks."""
@@ -82,10 +90,18 @@ class Assessment:
         if not total.events or not total.others:
             return {}
         fits = {"intercept": recalibration.intercept_fit(model, round(total.rows))}
-        mean, deviation = self._spread
+        mean, deviation = self.spread
         if deviation:
             fits["slope"] = recalibration.slope_fit(model, round(total.rows), mean, deviation)
         return fits
+
+    def estimates(self, name: str) -> Estimates | None:
+        """Return the result of one of the `fits`, if it has ended with all its estimates."""
+        memory = self.memory(name)
+        if DONE not in memory or STEEP in memory:
+            return None
+        estimates = self.fits[name].estimates(memory)
+        return estimates if estimates.has_converged and not estimates.reasons else None
 
     def scored(self, frame: Frame) -> tuple[Floats, Observed]:
         """Return a site's predictors and outcomes; raise `DisclosureError` if the server has ignored its flags."""
@@ -104,6 +120,8 @@ class Assessment:
         if DONE not in self.memory("sums"):
             return {"sums": Summation(self._channels, self._sums)}
         tasks: dict[str, Task] = {name: _Recalibration(self, fit) for name, fit in self.fits.items()}
+        if self.has_curve and self.view.outcome.model == COX and (slope := self.estimates("slope")):
+            tasks["level"] = _Recalibration(self, self.fits["intercept"], tilt=float(slope.values[-1]))
         has_several_sites = len(self.models) > 1 and self.view.site_count > 1
         if self.has_groups and has_several_sites and self.view.outcome.model == "logistic" and "slope" in tasks:
             channels = {
@@ -114,7 +132,7 @@ class Assessment:
         return tasks
 
     @property
-    def _spread(self) -> tuple[float, float]:
+    def spread(self) -> tuple[float, float]:
         """The mean and the standard deviation of the predictors."""
         mean, mean_square = (self.memory("sums")["moments"] / self.total.rows).tolist()
         variance = mean_square - mean**2
@@ -132,6 +150,7 @@ class Assessment:
         flags = {
             "extreme": not np.abs(predictors).max() <= _LARGEST_PREDICTOR.get(outcome.model, _LARGEST_LOGARITHM),
             STEEP: limits.is_concentrated(frame, outcome.model, predictors),
+            "rare": limits.has_rare_combination(frame, outcome.model, self.models[frame.client]),
             "short": not seen.reaches_horizon,
             "few": outcome.model == COX and any(0 < size < least for size in sizes),
             "repeats": has_repeats(frame.patients),
@@ -152,10 +171,8 @@ class Assessment:
         }
 
     def _blocks(self, frame: Frame, predictors: Floats, seen: Observed) -> Any:
-        if not frame.consent.quantiles:
-            raise DisclosureError("outcomes by predicted risk need statistics.allowQuantiles")
-        if limits.project_forbids_groups(frame.consent.clearance):
-            raise DisclosureError("in a project, outcomes by predicted risk need an exception")
+        if not frame.consent.score_groups:
+            raise DisclosureError(f"outcomes by predicted risk need {FOR_SCORE_GROUPS}")
         return limits.blocks(frame, predictors, limits.outcome_cells(self.view.outcome, seen))
 
     def _sums(self, frame: Frame) -> Memory:
@@ -190,7 +207,7 @@ class Assessment:
         predictors, seen = self.scored(frame)
         cells = 2 * self._blocks(frame, predictors, seen) + seen.y.astype(int)
         means = np.bincount(cells, predictors)[cells] / np.bincount(cells)[cells]
-        mean, deviation = self._spread
+        mean, deviation = self.spread
         counts = concordance.histogram((means - mean) / deviation, seen.y)
         return {"counts": counts, "leads": concordance.binned_pair_sums(counts)[0]}
 
@@ -227,16 +244,20 @@ class _Recalibration(Task):
 
     assessment: Assessment
     fit: NewtonFit
+    tilt: float = 0.0
+    """A slope less 1, by which the predictors are first stretched around their mean."""
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        if not memory.get("is-checked", 1):
+        if not memory.get("is-checked", not self.tilt):  # the first stage has checked the plain predictors
             return {STEEP: Sum(about="whether the next step would put the weight on a few patients")}
         return self.fit.ask(memory)
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        scored = recalibration.scored_frame(frame, *self.assessment.scored(frame))
+        given, seen = self.assessment.scored(frame)
+        mean, _ = self.assessment.spread
+        scored = recalibration.scored_frame(frame, given + self.tilt * (given - mean), seen)
         likelihood = self.fit.likelihood
         predictors = likelihood.design.predictors(scored, memory.get("at", likelihood.start()))
         is_steep = limits.is_concentrated(frame, self.assessment.view.outcome.model, predictors)
@@ -254,6 +275,6 @@ class _Recalibration(Task):
         if not totals[STEEP]:
             return {**memory, "is-checked": 1}
         refusals = memory.get("refusals", 0) + 1
-        if refusals > _MOST_REFUSALS:
+        if refusals > _MOST_REFUSALS or "accepted" not in memory:
             return {DONE: 1, STEEP: 1}
         return {**memory, "refusals": refusals, "at": (memory["at"] + memory["accepted"]) / 2}

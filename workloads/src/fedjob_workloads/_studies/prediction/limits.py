@@ -4,7 +4,7 @@ Published coefficients are the researcher's choice. With 60 for each year of age
 the patients of one age. So a site checks the *effective size* of the weights that follow from its predictors,
 (Σw)² / Σw², which is the number of patients if all weigh alike, and 1 if one has all the weight.
 
-Outcomes by risk leave only in *blocks* of neighbouring predictors, with enough patients with and without the event.
+Outcomes by risk leave only with consent, in *blocks* of neighbouring predictors with enough patients of each outcome.
 """
 
 from typing import Any, Final
@@ -12,18 +12,22 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.patients import count_patients, patients_of
+from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._schemas.study_parameters import COX
-from fedjob_protocol._tables.clearance import Clearance
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.prediction.concordance import ranks
 from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
-from fedjob_workloads._studies.prediction.risk_model import Observed
+from fedjob_workloads._studies.prediction.risk_model import Observed, RiskModel
+from fedjob_workloads._studies.survival.times import combinations
 
 MAX_RANGE: Final = 25.0
 """The widest range of a site's predictors, as for an offset."""
 _MOST_BLOCKS: Final = 100
+_MOST_LEVELS: Final = 5
+"""A number with up to this many values counts as a factor."""
+_LEAST_DEVIATION: Final = 0.1
+"""The standard deviation that measurements must add to the predictors, so that a tiny coefficient does not count."""
 
 
 def least_patients(frame: Frame) -> int:
@@ -32,9 +36,27 @@ def least_patients(frame: Frame) -> int:
     return max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
 
 
-def project_forbids_groups(clearance: Clearance | None) -> bool:
-    """Return whether a project rules out outcomes by risk, since the groups of two models differ by single patients."""
-    return clearance is not None and not clearance.is_exception
+def has_rare_combination(frame: Frame, model: str, risk_model: RiskModel) -> bool:
+    """Return whether the predictions follow from factors alone, of which few patients have some combination.
+
+    Everyone then knows the prediction of each combination, and can solve the Brier score for its events.
+    """
+    least = least_patients(frame)
+    clearance = frame.consent.clearance
+    if least == 1 or model == "linear" or (clearance and clearance.is_exception):
+        return False
+
+    def compute() -> bool:
+        cells = np.zeros(len(frame), dtype=np.int64)
+        measured = np.zeros(len(frame))
+        for summand in risk_model.summands(frame):
+            if len(np.unique(summand)) > _MOST_LEVELS:
+                measured += summand
+            else:
+                cells = combinations([cells, summand], len(frame))
+        return bool(measured.std() < _LEAST_DEVIATION and patients_by_code(cells, frame.patients).min() < least)
+
+    return frame.once(("rare combination", risk_model.design, risk_model.coefficients), compute)
 
 
 def is_concentrated(frame: Frame, model: str, predictors: Floats) -> bool:

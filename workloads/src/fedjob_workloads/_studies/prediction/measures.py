@@ -13,6 +13,7 @@ from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_validation import Measure, MeasureName, Performance
 from fedjob_workloads._studies.prediction.assessment import STEEP, Assessment, risk_group
 from fedjob_workloads._studies.prediction.concordance import binned_pair_sums, concordance
+from fedjob_workloads._studies.prediction.curve import calibration_curve
 
 MAX_ROUNDING: Final = 0.02
 """The most that rounded risks may change the AUC within sites. Beyond that, they are not trusted across sites."""
@@ -35,6 +36,7 @@ def performance(assessment: Assessment, client: int | None) -> Performance:
         total=assessment.total,
         measures=measures,
         groups=tuple(group for group in map(risk_group, tenths) if group.rows),
+        curve=calibration_curve(assessment) if assessment.has_curve else (),
     )
 
 

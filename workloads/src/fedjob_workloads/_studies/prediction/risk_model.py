@@ -7,7 +7,7 @@ time. If one of four patients is censored before any event, the other three weig
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -37,15 +37,18 @@ class RiskModel:
     """For a Cox model, by horizon: the logarithm of the cumulative hazard at a linear predictor of 0."""
     notes: tuple[str, ...] = ()
 
+    def summands(self, frame: Frame) -> Iterator[Floats]:
+        """Yield the offset, and each column times its coefficient."""
+        yield self.design.offset(frame)
+        for column, coefficient in zip(self.design.columns, self.coefficients, strict=True):
+            yield coefficient * Design((column,)).matrix(frame)[:, 0]
+
     def predictors(self, frame: Frame, horizon: float | None) -> Floats:
         """Return each row's linear predictor, with its offset and baseline."""
 
         def compute() -> Floats:
             # A product of matrices may round equal rows differently, which would break their ties.
-            total = self.design.offset(frame).copy()
-            for column, coefficient in zip(self.design.columns, self.coefficients, strict=True):
-                total += coefficient * Design((column,)).matrix(frame)[:, 0]
-            return total
+            return sum(self.summands(frame), start=np.zeros(len(frame)))
 
         scores = frame.once(("risk scores", self.design, self.coefficients), compute)
         return scores + self.log_baselines.get(horizon, 0.0)

@@ -1,8 +1,8 @@
 """Count each arm's rows in tenths of the *propensity*, the probability of treatment, to show how the arms overlap.
 
 No small count leaves a site. It moves one into the next interval towards the arm's median, until each interval has no
-patient or enough. With a ``min_cell`` of 5, the counts 2, 30, 9, 4, 1 become 0, 32, 9, 5, 0. The server chooses the
-coefficients, and with them the thresholds, so this needs the same consent as quantiles.
+patient or enough. With a ``min_cell`` of 5, the counts 2, 30, 9, 4, 1 become 0, 32, 9, 5, 0. The histograms of two
+similar models can still differ by one patient, so each site must have consented to that.
 """
 
 from collections.abc import Mapping
@@ -14,13 +14,14 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.patients import count_patients, patients_of
 from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 
 OVERLAP: Final = "overlap"
 BINS: Final = 10
-NO_QUANTILES: Final = "a site does not count values by the server's thresholds (allowQuantiles)"
+NO_HISTOGRAM: Final = f"there is no histogram of the propensity scores, which needs {FOR_SCORE_GROUPS}"
 
 
 @dataclass(frozen=True)
@@ -39,8 +40,8 @@ class Overlap(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         consent = frame.consent
-        if not consent.quantiles:
-            raise DisclosureError(NO_QUANTILES)
+        if not consent.score_groups:
+            raise DisclosureError(NO_HISTOGRAM)
         least = max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
         site = self.weights.rows(frame)
         tenths = np.round(site.propensities * BINS, 8)  # a share of exactly one half must not depend on its last bit

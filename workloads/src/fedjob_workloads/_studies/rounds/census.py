@@ -111,6 +111,8 @@ class Census:
             "words": Sum(len(self.words), about="whether each word in the formula and the subset is a common value"),
             "refusals": Sum(2, about="whether the policy withholds event times, and quantiles"),
         }
+        if self._has_scores:
+            sums["ungrouped"] = Sum(about="whether the policy withholds groups by predicted risk or propensity")
         if self._named_sites:
             sums["named"] = Sum(len(self._named_sites), about="whether the site has each name in the subset")
         if self.clearance:
@@ -119,6 +121,11 @@ class Census:
         if self._client_slots:
             sums["by_client"] = Sum(self._client_slots, about="the number of analysed rows, under the site's name")
         return sums
+
+    @property
+    def _has_scores(self) -> bool:
+        parameters = self.selection.parameters
+        return parameters.validation is not None or parameters.propensity is not None
 
     @property
     def _named_sites(self) -> list[str]:
@@ -157,6 +164,8 @@ class Census:
             "words": [float(_is_common(frame, node, word)) for node, word in self.words],
             "refusals": [float(withholds_event_times), float(withholds_quantiles)],
         }
+        if self._has_scores:
+            sums["ungrouped"] = float(not frame.consent.score_groups)
         if self._named_sites:
             sums["named"] = [float(name in frame.columns[SITE].levels) for name in self._named_sites]
         if frame.consent.clearance:
@@ -178,6 +187,8 @@ class Census:
             if not count:
                 raise FormulaError(f"the subset names the site {name!r}, which the job does not have; correct it")
         flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
+        if self._has_scores:
+            flags["ungrouped"] = np.sign(totals["ungrouped"])
         if self._client_slots:
             weights = {client: int(totals["by_client"][client]) for client in weights}
         with_rows = [client for client, rows in weights.items() if rows]

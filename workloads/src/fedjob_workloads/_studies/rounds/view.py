@@ -57,6 +57,7 @@ class View:
         refuses_event_times, refuses_quantiles = self.counts["refusals"]
         self.has_event_times = not refuses_event_times
         self.has_quantiles = not refuses_quantiles
+        self.has_score_groups = not self.counts.get("ungrouped", 1)
 
         keys = [variable.key for variable in self.selection.variables]
         is_factor, is_worded, is_date = self.counts["kinds"]

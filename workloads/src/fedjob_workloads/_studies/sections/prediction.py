@@ -14,11 +14,11 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_result import site_level
-from fedjob_protocol._schemas.study_validation import EXTERNAL, LEAVE_SITE_OUT, MIN_MASKED_SITES, Performance
+from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, LEAVE_SITE_OUT, MIN_MASKED_SITES, Performance
 from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
 from fedjob_workloads._studies.prediction.assessment import Assessment, Summation
 from fedjob_workloads._studies.prediction.equation import equation_of
-from fedjob_workloads._studies.prediction.limits import project_forbids_groups
 from fedjob_workloads._studies.prediction.measures import performance
 from fedjob_workloads._studies.prediction.published import published_model
 from fedjob_workloads._studies.prediction.risk_model import RiskModel, fitted_model
@@ -74,8 +74,8 @@ class ValidationSection(Section):
             return
         if self._method == EXTERNAL:
             yield from published_model(self.view).notes
-        if self._needed_for_groups:
-            yield f"the validation has no calibration plot or AUC across sites, which need {self._needed_for_groups}"
+        if not self.view.has_score_groups:
+            yield f"the validation has no groups of risk and no AUC across sites, which need {FOR_SCORE_GROUPS}"
         has_small_site = any(assessment.memory("checks")["small"] for _, assessment in self._assessments)
         if self._method == LEAVE_SITE_OUT and has_small_site:
             yield "the validation lacks figures by site, since some site has few patients with or without the event"
@@ -84,13 +84,6 @@ class ValidationSection(Section):
     def _method(self) -> str | None:
         validation = self.view.parameters.validation
         return validation.method if validation else None
-
-    @property
-    def _needed_for_groups(self) -> str | None:
-        """The consent that is lacking for outcomes by risk."""
-        if not self.view.has_quantiles:
-            return "statistics.allowQuantiles"
-        return "exception= in a project" if project_forbids_groups(self.view.clearance) else None
 
     @property
     def _can_begin(self) -> bool:
@@ -160,13 +153,16 @@ class ValidationSection(Section):
         for number, horizon in enumerate(self._horizons):
             name = f"validation-{number}"
             # The groups of two times would differ by single patients, so only the last time has them.
-            has_groups = not self._needed_for_groups and horizon == self._horizons[-1]
-            overall = Assessment(view=view, name=name, models=models, horizon=horizon, has_groups=has_groups)
+            is_plotted = horizon == self._horizons[-1]
+            has_groups = is_plotted and view.has_score_groups
+            has_curve = is_plotted and not has_groups and self._method != APPARENT  # whose curve is the diagonal
+            unplotted = Assessment(view=view, name=name, models=models, horizon=horizon)
+            overall = replace(unplotted, has_groups=has_groups, has_curve=has_curve)
             assessments.append((None, overall))
             if overall.obstacle or overall.memory("checks").get("small", 1):
                 continue
             for client in self._views_without:
-                alone = replace(overall, name=f"{name}-at-{client}", models={client: models[client]}, has_groups=False)
+                alone = replace(unplotted, name=f"{name}-at-{client}", models={client: models[client]})
                 assessments.append((client, alone))
         return assessments
 

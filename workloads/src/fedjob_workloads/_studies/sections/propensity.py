@@ -20,7 +20,7 @@ from fedjob_protocol._schemas.study_result import term_name
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.propensity.balance import BALANCE, IMBALANCED, Balance
-from fedjob_workloads._studies.propensity.overlap import NO_QUANTILES, OVERLAP, Overlap
+from fedjob_workloads._studies.propensity.overlap import NO_HISTOGRAM, OVERLAP, Overlap
 from fedjob_workloads._studies.propensity.weights import PropensityWeights, weights_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
@@ -53,7 +53,7 @@ class PropensitySection(Section):
             problem = f"there is no overlap for many patients, whose arm follows from {shortened(terms, 4)}"
             raise AlgorithmError(f"{problem}; {_NARROW_DOWN}")
         tasks: dict[str, Task] = {BALANCE: Balance(weights)}
-        if self.view.has_quantiles:
+        if self.view.has_score_groups:
             tasks[OVERLAP] = Overlap(weights)
         return tasks
 
@@ -103,8 +103,8 @@ class PropensitySection(Section):
     def notes(self) -> Iterator[str]:
         if self._weights is None:
             return
-        if not self.view.has_quantiles:
-            yield f"there is no histogram of the propensity scores: {NO_QUANTILES}"
+        if not self.view.has_score_groups:
+            yield NO_HISTOGRAM
         treatment = self._weights.treatment.formula.outcome
         interacting = (variable for term in self.view.formula.terms if len(term) > 1 for variable in term)
         if any(variable.columns == treatment.columns for variable in interacting):

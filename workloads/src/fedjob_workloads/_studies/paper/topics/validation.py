@@ -11,7 +11,14 @@ from typing import Final
 from fedjob_operator._report.numerals import number_text, short_text
 from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._numerics.distributions import critical_value
-from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, LEAVE_SITE_OUT, Measure, Performance
+from fedjob_protocol._schemas.study_validation import (
+    APPARENT,
+    EXTERNAL,
+    LEAVE_SITE_OUT,
+    Measure,
+    Performance,
+    RecalibratedRisk,
+)
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.calibration import CalibrationPoint, calibration_points
@@ -52,6 +59,9 @@ VALIDATION: Final = RecordList(
 )
 CALIBRATION: Final = RecordList(
     "risk_groups", CalibrationPoint, "With `validation`: a record for each point of the calibration plot."
+)
+CURVE: Final = RecordList(
+    "calibration_curve", RecalibratedRisk, "With `validation`: the curve that is drawn if sites send no groups of risk."
 )
 _TITLES: Final = {
     "auc": "AUC",
@@ -112,6 +122,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
             exhibits.append(_site_table(by_site, words))
     if points:
         exhibits.append(_plot(points, words))
+    exhibits += [_curve(result, words) for result in results if result.curve]
     if stated.method == EXTERNAL:
         exhibits.append(_given_model(words))
     notes = []
@@ -120,7 +131,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     if len(results) < len(words.result.validation):
         notes.append("the validation lacks figures by site, which would reveal a small count")
     return Passage(
-        records={VALIDATION: records, CALIBRATION: points},
+        records={VALIDATION: records, CALIBRATION: points, CURVE: [point for each in results for point in each.curve]},
         exhibits=exhibits,
         methods=[_DESIGNS[stated.method], *_sentences(records, words, has_plot=bool(points))] if records else (),
         caveats=[_REFITTED] if stated.method == EXTERNAL else (),
@@ -238,6 +249,23 @@ def _plot(points: Sequence[CalibrationPoint], words: Wording) -> Chart:
     )
 
 
+def _curve(result: Performance, words: Wording) -> Chart:
+    drawn = (ChartPoint(x=point.predicted, y=point.observed, low=point.low, high=point.high) for point in result.curve)
+    band = "" if words.is_survival else ", with 95 % confidence intervals"
+    caption = (
+        f"Calibration{_at_time(result.time, words)} from a regression on the linear predictor, within about two "
+        f"standard deviations of its mean{band}. It cannot show a misfit in only some range of predictions."
+    )
+    return Chart(
+        name="calibration",
+        caption=caption,
+        x_label=f"Predicted {_quantity(words)}",
+        y_label=f"Recalibrated {_quantity(words)}",
+        series=(Series(points=tuple(drawn)),),
+        guide="Diagonal",
+    )
+
+
 def _given_model(words: Wording) -> TextTable:
     stated = words.settings.validation
     assert stated is not None
@@ -269,4 +297,4 @@ def _sentences(records: Sequence[ValidationMeasure], words: Wording, *, has_plot
         yield "The calibration plot pools each site's tenths of the predictions, joined where counts were small."
 
 
-TOPIC: Final = Topic(place=Place.CHECKS, lists=(VALIDATION, CALIBRATION), write=_write)
+TOPIC: Final = Topic(place=Place.CHECKS, lists=(VALIDATION, CALIBRATION, CURVE), write=_write)

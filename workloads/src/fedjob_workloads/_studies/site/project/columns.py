@@ -200,12 +200,14 @@ def pairs_of_terms(study: CodedStudy) -> Iterator[Figure]:
     """Yield the cells of each two terms, over which a fit sums its weights.
 
     In ``ill ~ a + b + age``, the weight of the only patient with both a and b gives that patient's age. Without a third
-    variable, or in a linear model, the weights tell nothing.
+    variable, or in a linear model, the weights tell nothing. Robust errors sum each cell's squared residuals, however.
     """
     formula = study.formula
     inputs = distinct([*(node for term in study.terms for node in term), *formula.offsets])
     has_only_two_factors = len(inputs) <= 2 and all(map(study.variables.is_factor, inputs))
-    if study.is_linear or (has_only_two_factors and not formula.has_site_intercepts):
+    has_known_weights = study.is_linear or (has_only_two_factors and not formula.has_site_intercepts)
+    is_robust = study.selection.parameters.robust or formula.cluster is not None
+    if has_known_weights and not is_robust:
         return
     cells = {term: cells_of_term(term, study.variables) for term in study.terms}
     cells = {term: columns for term, columns in cells.items() if len(columns) > 1}
