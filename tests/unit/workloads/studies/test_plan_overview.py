@@ -36,3 +36,19 @@ def test_a_published_model_is_validated_outside_the_main_subset():
     assert re.search(rf"published +refitted +{(trial().grade == 1).sum()} ", str(report))
     assert "External validation of the given model (published)" in str(report)
     assert '"without": "subset"' in report.models["narrowed"].warnings[0]
+
+
+def test_subgroups_of_different_estimands_stay_apart():
+    models = {"treated": {"propensity": "arm ~ age", "estimand": "ATT"}}
+    report = paper(trial(), "pressure ~ arm * smoker", effect="arm", models=models)
+    assert "overview-subgroups" not in report.figures
+    assert "outcome: pressure, in the treated" in str(report)
+
+
+def test_the_rows_outside_the_main_subset_do_not_reveal_the_gaps_of_a_second_cohort():
+    table = trial(418)
+    table = table.assign(cohort=(table.index >= 312) * 1, age=table.age.mask(table.index >= 416))
+    models = {"second": {"subset": "cohort == 1", "without": "subset"}}
+    report = paper(table, "pressure ~ age", subset="cohort == 0", models=models)
+    assert (report.flow["analysed"], report.models["second"].flow["analysed"]) == (312, 104)
+    assert not re.search(r"(?<![\w.])(418|209|106)(?![\w.])", report.to_text("json") + str(report))

@@ -6,7 +6,7 @@ analysed rows are always shown. So if few rows leave at some stage, the counts o
 
 from fedjob_operator._report.document import RowFlow
 from fedjob_operator._report.suppression import is_small, shown_causes
-from fedjob_protocol._schemas.study_result import Flow
+from fedjob_protocol._schemas.study_result import Flow, StudyResult
 from fedjob_workloads._studies.paper.differences import Counts
 from fedjob_workloads._studies.paper.names import Names
 
@@ -30,6 +30,15 @@ def row_flow(flow: Flow, events: int | None, names: Names, min_count: int) -> Ro
         unknown = dict.fromkeys(("outside_subset", "eligible", "incomplete"))
         return shown.model_copy(update={**unknown, "missing": {}, "joins_exclusions": True})
     return shown
+
+
+def main_flow(flow: RowFlow, result: StudyResult, min_count: int) -> RowFlow:
+    """Hide the rows outside the main subset if a further model, such as a validation, may lack only a few of them."""
+    outside = result.flow.offered - result.flow.eligible
+    further = [model.result.flow for model in result.models or () if model.result]
+    if any(is_small(outside - rows, min_count) for each in further for rows in (each.eligible, each.analysed)):
+        return flow.model_copy(update={"offered": None, "outside_subset": None})
+    return flow
 
 
 def further_flow(flow: RowFlow, hidden: frozenset[Counts]) -> RowFlow:

@@ -50,8 +50,10 @@ def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple
         else:
             estimates = [{"reason": paper.failure}]
         records += [ModelEffect(**model, **estimate) for estimate in estimates or [{}]]
+    estimands = {name: each.settings.estimand for name, each in words.items()}
+    populations = {name: _POPULATIONS[estimand] for name, estimand in estimands.items() if estimand != "ATE"}
     layout = _Layout([_as_shown(record) for record in records], papers)
-    return records, [layout.table(), *layout.forests(), *excerpts(papers)]
+    return records, [layout.table(), *layout.forests(), *excerpts(papers, populations)]
 
 
 def _exposure(words: Wording, main: Wording) -> str:
@@ -135,7 +137,7 @@ class _Layout:
         rows = list(self._rows())
         if any(count_text(None) in row.cells for row in rows):
             legend += " \N{EN DASH} Hidden: it would give a small count away, alone or as a difference between models."
-        if any(record.is_refitted for record in self._records):
+        if any(record.is_refitted and record.measure for record in self._records):
             legend += " Refitted: estimated from the sites' rows, and not the coefficient of the validated model."
         counts = ("Rows", "Events") if self._has_events else ("Rows",)
         texts = ("Model", "Effect") if self._has_details else ("Model",)

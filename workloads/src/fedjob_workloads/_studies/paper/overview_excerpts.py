@@ -16,19 +16,20 @@ from fedjob_workloads._studies.paper.topics.validation import EXTERNAL_CAPTION
 _Captioned = TypeVar("_Captioned", TextTable, Forest)
 
 
-def excerpts(papers: Mapping[str, Paper]) -> Iterator[Exhibit]:
-    """Yield the exhibits, given the report of each model by its name."""
-    yield from _subgroup_tables(papers)
-    yield from _subgroup_forests(papers)
+def excerpts(papers: Mapping[str, Paper], populations: Mapping[str, str]) -> Iterator[Exhibit]:
+    """Yield the exhibits, given the report of each model by its name, and its population unless that is all rows."""
+    scopes = {name: ", ".join(filter(None, (paper.outcome, populations.get(name)))) for name, paper in papers.items()}
+    yield from _subgroup_tables(papers, scopes)
+    yield from _subgroup_forests(papers, scopes)
     for name, table in _found(papers, TextTable, EXTERNAL_CAPTION):
         if name != MAIN:
             yield table.model_copy(update={"caption": _with_model(table.caption, name)})
 
 
-def _subgroup_tables(papers: Mapping[str, Paper]) -> Iterator[TextTable]:
+def _subgroup_tables(papers: Mapping[str, Paper], scopes: Mapping[str, str]) -> Iterator[TextTable]:
     comparable: dict[tuple[str, tuple[str, ...]], dict[str, TextTable]] = {}
     for name, table in _found(papers, TextTable, SUBGROUPS_CAPTION):
-        caption = f"{table.caption}; outcome: {papers[name].outcome}"
+        caption = f"{table.caption}; outcome: {scopes[name]}"
         comparable.setdefault((caption, table.columns), {})[name] = table
     for (caption, columns), tables in comparable.items():
         if tables.keys() != {MAIN}:
@@ -37,10 +38,10 @@ def _subgroup_tables(papers: Mapping[str, Paper]) -> Iterator[TextTable]:
             yield TextTable(caption=caption, columns=columns, rows=rows, legend=legend, is_printed=True)
 
 
-def _subgroup_forests(papers: Mapping[str, Paper]) -> Iterator[Forest]:
+def _subgroup_forests(papers: Mapping[str, Paper], scopes: Mapping[str, str]) -> Iterator[Forest]:
     comparable: dict[tuple[str, str], dict[str, Forest]] = {}
     for name, forest in _found(papers, Forest, SUBGROUPS_CAPTION):
-        caption = f"{forest.caption} Outcome: {papers[name].outcome}."
+        caption = f"{forest.caption} Outcome: {scopes[name]}."
         comparable.setdefault((caption, forest.measure), {})[name] = forest
     shared = [(caption, forests) for (caption, _), forests in comparable.items() if len(forests) > 1]
     for number, (caption, forests) in enumerate(shared, 1):
