@@ -69,8 +69,8 @@ class ModelRun:
         tasks: dict[str, Task] = {}
         for section in self.sections:
             for name, task in section(view).tasks().items():
-                # Two sections may need the same task, but two tasks must not share a memory.
-                if type(tasks.get(name, task)) is not type(task):
+                # Two sections may need the same task, or a subclass of it. Different sums must not share a memory.
+                if type(tasks.get(name, task)).contribute is not type(task).contribute:
                     raise TypeError(f"{section.__name__} and an earlier section have different tasks named {name!r}")
                 tasks[name] = task
         for name, task in tasks.items():
