@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 def check_propensity(study: "StudyParameters") -> None:
     """Raise `ValueError` with the first problem of a resolved model."""
     if study.propensity is None:
-        if study.estimand != "ATE":
+        is_unused = "estimand" in study.model_fields_set and study.effect is None  # effect alone estimates the ATE
+        if study.estimand != "ATE" or is_unused:
             raise ValueError("estimand needs propensity; add a model of the treatment, such as treat ~ age + sex")
         return
     formula = expand(study.formula)

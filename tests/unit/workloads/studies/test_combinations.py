@@ -45,7 +45,7 @@ def test_a_landmark_keeps_the_competing_event_but_not_the_times():
     assert [(each.model, each.positive, each.competing, each.times) for each in further] == [
         ("finegray", ("relapse",), ("death",), ()),
         (None, ("death",), (), ()),
-        (None, (), (), ()),
+        (None, (), (), (9,)),  # another event on the same scale of time
     ]
 
 
@@ -139,3 +139,30 @@ def test_each_name_of_a_task_is_defined_once():
 
     assert names["model"] == names["arms"] == 1
     assert [name for name, count in names.items() if count > 1] == []
+
+
+def test_other_codes_are_said_to_be_measurements(table):
+    notes = "\n".join(studied(table, "pressure ~ dose * grade", effect="dose").notes)
+
+    assert "30 is compared with 20; if its numbers are codes, write factor(dose)" in notes
+    assert "grade is taken for a measurement, which has no subgroups" in notes
+
+
+def test_an_estimate_is_not_ascribed_to_a_group_that_cannot_have_it(table):
+    models = {"smokers": {"subset": 'smoker == "Yes"'}, "lacking": {"subset": 'smoker == "Yes" | treated == 0'}}
+
+    report = paper(table, "pressure ~ treated * smoker", by="treated", models=models)
+
+    assert [record["condition"] for record in report.overview] == [
+        "where smoker is no",
+        None,
+        "where smoker is no if it varies there (collinear)",
+    ]
+
+
+def test_no_setting_is_silently_ignored(table):
+    with pytest.raises(ValueError, match="estimand needs propensity"):
+        Study(formula="ill ~ arm", estimand="ATE")
+
+    report = paper(table, "pressure ~ age", robust=True, validation="apparent")
+    assert "robust does not apply to the validation" in "\n".join(report.to_dict()["notes"])

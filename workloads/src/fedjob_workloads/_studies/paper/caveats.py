@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from fedjob_operator._report.document import CRUDE_LEGEND, HIDDEN, Report
 from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_protocol._schemas.study_result import Part
+from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
 
@@ -36,14 +37,29 @@ def caveats(words: Wording, report: Report) -> Iterator[str]:
 def conditions(words: Wording) -> dict[str, str]:
     """Return where each main effect holds: in ``arm * sex``, that of ``arm`` only at the reference of ``sex``."""
     main_effects, interactions = _terms(words)
+    aliased, estimated = _by_aliasing(words)
+    # A variable without any estimate is not in the fit, as with sex in a subset of men. Its reference may have no row.
+    fitted = {part.variable for parts in estimated for part in parts}
     found = {}
     for variable in main_effects:
-        partners = _partners(variable, interactions)
+        partners = [part for part in _partners(variable, interactions) if part.variable in fitted]
         # A number has no level, and its reference is 0. A level may lack a reference, as without an intercept.
         have_references = all(part.level is None or part.reference for part in partners)
         if partners and have_references:
             found[variable] = "where " + " and ".join(_at_reference(part, words.names) for part in partners)
+            if variable in fitted and any(part.variable in fitted for part in _partners(variable, aliased)):
+                found[variable] += " if it varies there (collinear)"  # or else the estimate is another group's
     return found
+
+
+def _by_aliasing(words: Wording) -> tuple[list[list[Part]], list[list[Part]]]:
+    """Return the parts of the coefficients that follow from others, and then those of the rest."""
+    aliased: list[list[Part]] = []
+    estimated: list[list[Part]] = []
+    for term in words.result.regression.coefficients if words.result.regression else ():
+        group = estimated if term.adjusted.reason in (None, SEPARATED) else aliased
+        group.append([words.names.labelled(part) for part in term.parts])
+    return aliased, estimated
 
 
 def _terms(words: Wording) -> tuple[list[str], list[list[Part]]]:

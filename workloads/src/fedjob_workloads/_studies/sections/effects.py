@@ -78,6 +78,22 @@ class EffectsSection(Section):
                 name = treatment.named.text
                 yield f"the effect of {name} holds {variable.text} fixed, although both come from the same columns"
 
+    @override
+    def notes(self) -> Iterator[str]:
+        if self.view.parameters.effect is None or self._fitted is None or self._obstacle_to_arms:
+            return
+        treatment = self._treatment
+        has_contrasts = not self._obstacle_of_model or self.view.outcome.model == "linear" or treatment.subgroups
+        for variable in treatment.numbers:
+            if treatment.sizes(variable) or not variable.column_name:
+                continue
+            remedy = f"if its numbers are codes, write factor({variable.text})"
+            if variable != treatment.variable:
+                yield f"{variable.text} is taken for a measurement, which has no subgroups; {remedy}"
+            elif has_contrasts:
+                low, high = treatment.arms
+                yield f"{variable.text} is taken for a measurement, so {high} is compared with {low}; {remedy}"
+
     @cached_property
     def _regression(self) -> RegressionSection:
         return RegressionSection(self.view)

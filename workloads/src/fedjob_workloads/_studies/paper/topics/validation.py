@@ -126,6 +126,8 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     if stated.method == EXTERNAL:
         exhibits.append(_given_model(words))
     notes = []
+    if words.settings.robust:
+        notes.append("robust does not apply to the validation, whose intercept and slope have model-based errors")
     if not points and any(result.groups for result in results):
         notes.append("the validation has no calibration plot, since the patients or events are too few for two groups")
     if len(results) < len(words.result.validation):
