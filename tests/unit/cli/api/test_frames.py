@@ -74,4 +74,4 @@ def test_categories_that_r_would_code_differently_get_one_warning():
 )
 def test_a_slip_in_the_arguments_gets_its_remedy(formula, name, message):
     with pytest.raises(UsageError, match=message):
-        check_arguments(formula, ["time_grid", "missingValues", "label", name])
+        check_arguments(formula, dict.fromkeys(["time_grid", "missingValues", "label", name]))

@@ -1,11 +1,13 @@
 """The text and the CSV of ``fedjob predict``."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from fedjob._cli import predict
 from tests.integration.steering import invoke
+from tests.unit.operator.api_samples import job
 
 BINARY = {"outputs": [0, 1], "classes": [0, 1], "probabilities": [[0.933, 0.067], [0.25, 0.75]], "round": 6}
 WORDS = {"0": "no", "1": "yes"}
@@ -14,7 +16,7 @@ WORDS = {"0": "no", "1": "yes"}
 @pytest.fixture
 def printed(tmp_path, monkeypatch):
     def run(found, names, *options):
-        monkeypatch.setattr(predict, "RunFolder", lambda path: path)
+        monkeypatch.setattr(predict, "RunFolder", lambda _: SimpleNamespace(load=job))
         monkeypatch.setattr(predict, "prediction", lambda *_, **__: (dict(found), names))
         done = invoke("predict", tmp_path, *options, cwd=tmp_path)
         assert done.exit_code == 0, done.stderr
