@@ -5,18 +5,15 @@ main subset lend variables, so that no column is described for patients whom the
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.derived import visible_columns
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
-
-if TYPE_CHECKING:
-    from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 
 
-def borrowed_variables(main: "Selection", further: Iterable["Selection"]) -> tuple[Node, ...]:
+def borrowed_variables(main: Selection, further: Iterable[Selection]) -> tuple[Node, ...]:
     """Return the confounders of propensity formulas, and the labelled factors of columns in ``describe``."""
     if main.parameters.has_dot:  # it has all columns
         return ()
@@ -32,7 +29,7 @@ def borrowed_variables(main: "Selection", further: Iterable["Selection"]) -> tup
     return tuple(borrowed)
 
 
-def _offered(model: "Selection", main: "Selection") -> Iterator[Node]:
+def _offered(model: Selection, main: Selection) -> Iterator[Node]:
     for term in model.treatment_model.terms if model.treatment_model else ():
         for variable in term:
             yield from [variable] if _has_stated_levels(variable) else visible_columns(variable)

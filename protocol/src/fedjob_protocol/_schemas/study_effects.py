@@ -6,15 +6,15 @@ with the treatment, and its levels are *subgroups*. Counts are true here, and th
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from fedjob_protocol._formula.terms import distinct, expand
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import (
+    StudySettings,
+)
 from fedjob_protocol._schemas.study_terms import Effect, HypothesisTest, Part
 from fedjob_protocol.wire import Answer, Line
-
-if TYPE_CHECKING:
-    from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
 
 
 class Comparison(Answer):
@@ -96,7 +96,7 @@ def containing(treatment: Node, variables: Iterable[Node | None]) -> list[Node]:
     return [variable for variable in distinct(variables) if any(node.key == treatment.key for node in variable.walk())]
 
 
-def joint_variables(selection: "Selection") -> list[Node]:
+def joint_variables(selection: Selection) -> list[Node]:
     """Return the variables that compute with the treatment and another input, such as ``I(arm * age)``."""
     parameters = selection.parameters
     if parameters.effect is None:
@@ -113,7 +113,7 @@ def follows_from(variable: Node, source: Node) -> bool:
     return variable.kind != "Column" and all(follows_from(argument, source) for argument in variable.arguments)
 
 
-def check_effect(parameters: "StudyParameters") -> None:
+def check_effect(parameters: StudySettings) -> None:
     """Raise `ValueError` unless the model can predict each row under another arm."""
     if parameters.effect is None:
         return

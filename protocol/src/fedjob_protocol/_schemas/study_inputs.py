@@ -16,8 +16,8 @@ from typing import NamedTuple
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_parameters import Selection
 from fedjob_protocol._schemas.study_plan import MAIN
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.wire import Line, Message
 

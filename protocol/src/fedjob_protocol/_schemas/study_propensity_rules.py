@@ -1,16 +1,18 @@
 """Refuse the settings of a study with which propensity weights would be wrong or ignored."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, Node
+from fedjob_protocol._schemas.study_settings import (
+    FINE_GRAY,
+    NEGATIVE_BINOMIAL,
+    ORDINAL,
+    StudySettings,
+)
 
-if TYPE_CHECKING:
-    from fedjob_protocol._schemas.study_parameters import StudyParameters
 
-
-def check_propensity(study: "StudyParameters") -> None:
+def check_propensity(study: StudySettings) -> None:
     """Raise `ValueError` with the first problem of a resolved model."""
     if study.propensity is None:
         is_unused = "estimand" in study.model_fields_set and study.effect is None  # effect alone estimates the ATE
@@ -39,7 +41,7 @@ def _in_treatment_model(tree: Node) -> Iterator[str]:
         yield "propensity needs an intercept and a term, and subtracts no variable; write it as treat ~ age + sex"
 
 
-def _in_roles(study: "StudyParameters", formula: Formula, model: Formula) -> Iterator[str]:
+def _in_roles(study: StudySettings, formula: Formula, model: Formula) -> Iterator[str]:
     treatment = model.outcome
     known_later = treatment.columns | formula.outcome.columns
     if formula.outcome.is_call("I", "-") and len(formula.outcome.columns) > 1:
@@ -60,8 +62,8 @@ def _in_roles(study: "StudyParameters", formula: Formula, model: Formula) -> Ite
         yield f"the weights balance the arms of {treatment.text}, but effect is {study.effect}; remove one of them"
 
 
-def _in_methods(study: "StudyParameters", formula: Formula) -> Iterator[str]:
-    if study.model in ("ordinal", "negbin", "finegray"):
+def _in_methods(study: StudySettings, formula: Formula) -> Iterator[str]:
+    if study.model in (ORDINAL, NEGATIVE_BINOMIAL, FINE_GRAY):
         yield f"the model {study.model} has no propensity weights; use linear, logistic, poisson or cox"
     if formula.has_random_intercept:
         yield "(1 | .site) has no propensity weights; use .site or strata(.site)"

@@ -4,17 +4,15 @@
 round 1. A *competing* event rules out the studied one. The *grid* is the step to which ``timeGrid`` rounds times.
 """
 
-from typing import TYPE_CHECKING
-
 from fedjob_protocol._formula.terms import Formula, Term
 from fedjob_protocol._formula.tree import SITE, FormulaError
+from fedjob_protocol._schemas.study_settings import (
+    StudySettings,
+)
 from fedjob_protocol._tables.keys import value_key
 
-if TYPE_CHECKING:
-    from fedjob_protocol._schemas.study_parameters import StudyParameters
 
-
-def check_survival(study: "StudyParameters", formula: Formula, *, is_fine_gray: bool) -> None:
+def check_survival(study: StudySettings, formula: Formula, *, is_fine_gray: bool) -> None:
     """Raise `ValueError` if these settings contradict the formula or the others."""
     for name, value in (("competing", study.competing), ("times", study.times), ("periods", study.periods)):
         if value and formula.time is None:
@@ -30,7 +28,7 @@ def check_survival(study: "StudyParameters", formula: Formula, *, is_fine_gray: 
         varying_term(study, formula)
 
 
-def varying_term(study: "StudyParameters", formula: Formula) -> Term:
+def varying_term(study: StudySettings, formula: Formula) -> Term:
     """Return the term that gets a hazard ratio for each period, or raise `FormulaError`."""
     name = study.effect or study.by
     if name is None:
@@ -46,7 +44,7 @@ def varying_term(study: "StudyParameters", formula: Formula) -> Term:
     return (node,)
 
 
-def _check_competing(study: "StudyParameters") -> None:
+def _check_competing(study: StudySettings) -> None:
     if not study.positive:
         raise ValueError('competing needs positive; name both causes, as in positive="relapse", competing="death"')
     events = set(map(value_key, study.positive))
@@ -56,7 +54,7 @@ def _check_competing(study: "StudyParameters") -> None:
         raise ValueError("competing risks have no propensity weights; adjust for the confounders in the formula")
 
 
-def _check_fine_gray(study: "StudyParameters", formula: Formula) -> None:
+def _check_fine_gray(study: StudySettings, formula: Formula) -> None:
     if not study.competing:
         raise ValueError("the model finegray needs competing; list the values of the outcome that rule out the event")
     unsupported = {

@@ -31,7 +31,8 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.units import Columns
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._schemas.study_parameters import ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations

@@ -20,15 +20,9 @@ from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTe
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._schemas.study_parameters import (
-    COX,
-    FINE_GRAY,
-    NEGATIVE_BINOMIAL,
-    ORDINAL,
-    STUDY,
-    Selection,
-    StudyParameters,
-)
+from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import COX, FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent import rules, wording

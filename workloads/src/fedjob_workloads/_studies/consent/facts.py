@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from fedjob_protocol._policy.terms import Consents
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 
 
 @dataclass(frozen=True, slots=True)

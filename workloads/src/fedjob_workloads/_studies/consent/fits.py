@@ -3,7 +3,8 @@
 from dataclasses import replace
 
 from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._schemas.study_parameters import FurtherModel, Selection
+from fedjob_protocol._schemas.study_parameters import FurtherModel
+from fedjob_protocol._schemas.study_selection import Selection
 
 
 def fits_of(selection: Selection) -> list[Selection]:

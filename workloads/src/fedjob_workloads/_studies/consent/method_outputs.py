@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._policy.output import Output
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY, NEGATIVE_BINOMIAL
+from fedjob_protocol._schemas.study_settings import FINE_GRAY, NEGATIVE_BINOMIAL
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_workloads._studies.consent.facts import StudyAtSite
 

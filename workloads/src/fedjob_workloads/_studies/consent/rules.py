@@ -16,7 +16,8 @@ from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._policy.method_rules import alternatives
 from fedjob_protocol._policy.terms import BUILT_IN, Consents, Objection
-from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import StudySettings
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 
 ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
@@ -43,24 +44,24 @@ def model_objections(trainers: Sequence[str], model: str) -> Iterator[Objection]
         yield Objection(message, alternatives(trainer, trainers))
 
 
-def event_time_refusals(study: StudyParameters, consents: Consents) -> Iterator[str]:
+def event_time_refusals(study: StudySettings, consents: Consents) -> Iterator[str]:
     """Refuse a Cox model that compares the patients of different sites at exact times, unless the site consents."""
     is_within_sites = any(node.is_constant(SITE) for node in study.selection().formula.strata)
     if _has_exact_times(study) and not is_within_sites and not consents.event_times:
         yield NO_CONSENT
 
 
-def withholds_curves(study: StudyParameters, offer: SiteOffer) -> bool:
+def withholds_curves(study: StudySettings, offer: SiteOffer) -> bool:
     """Return whether a site keeps a study of times from having survival curves."""
     return _has_exact_times(study) and not offered_consents(offer).event_times
 
 
-def _has_exact_times(study: StudyParameters) -> bool:
+def _has_exact_times(study: StudySettings) -> bool:
     is_survival = study.selection().formula.time is not None
     return is_survival and study.time_grid is None
 
 
-def omitting_sites(study: StudyParameters) -> str | None:
+def omitting_sites(study: StudySettings) -> str | None:
     """Name the setting by which some totals lack chosen sites. Their difference to the full ones undoes the masks."""
     if names_sites(study.subset):
         return f"{SITE} in the subset"

@@ -7,7 +7,7 @@ the levels of that column, and the second model must still take it as a number.
 from collections.abc import Mapping
 
 from fedjob_protocol._formula import functions
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 
 
 def factor_columns(selection: Selection) -> frozenset[str]:

@@ -21,7 +21,8 @@ from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL, ORDINAL, Selection
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES

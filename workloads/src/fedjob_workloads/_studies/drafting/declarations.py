@@ -13,7 +13,8 @@ from typing import Any
 from fedjob._federation.column_checks import declared_categories
 from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
 from fedjob_protocol._federation.units import Columns, listed_keys
-from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.design.factors import factor_columns

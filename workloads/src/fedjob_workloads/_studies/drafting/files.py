@@ -21,9 +21,10 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import column as column_node
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._schemas.study_settings import COX, ORDINAL
 from fedjob_protocol._tables.columns import by_column, level_rows
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, TableSurvey

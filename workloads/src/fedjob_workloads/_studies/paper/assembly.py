@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 
 from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
+from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_protocol._statistics.comparison import may_compare
 from fedjob_protocol._survey.warnings import DEPENDENT_ROWS
 from fedjob_protocol._tables.keys import name_key

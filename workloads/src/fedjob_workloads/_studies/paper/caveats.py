@@ -9,8 +9,8 @@ variable's *reference* level. ``words`` has the study's formula and result, and 
 from collections.abc import Iterator, Sequence
 
 from fedjob_operator._report.document import CRUDE_LEGEND, HIDDEN, Report
-from fedjob_protocol._schemas.study_parameters import ORDINAL
 from fedjob_protocol._schemas.study_result import Part
+from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording

@@ -12,9 +12,9 @@ from typing import Any, Final
 from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
 from fedjob_operator._report.suppression import is_small
-from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_result import Coefficient as StoredCoefficient
 from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 

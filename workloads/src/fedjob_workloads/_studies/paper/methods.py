@@ -16,7 +16,7 @@ from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY
+from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording

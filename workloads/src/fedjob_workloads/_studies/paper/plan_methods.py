@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from fedjob_operator._report.methods.phrases import counted
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY
 from fedjob_protocol._schemas.study_plan import MAIN
+from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_workloads._studies.paper.assembly import Analysis
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.methods import model_sentences

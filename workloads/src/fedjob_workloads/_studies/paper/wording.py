@@ -16,8 +16,10 @@ from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.terms import Formula, label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL, Selection, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.names import Names

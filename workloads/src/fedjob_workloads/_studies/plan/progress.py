@@ -18,8 +18,9 @@ import numpy as np
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import MAIN, in_model
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, State, Sum, Totals

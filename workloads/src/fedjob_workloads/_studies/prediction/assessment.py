@@ -19,7 +19,7 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, has_repeats
-from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import RiskGroup
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import DisclosureError, Sum

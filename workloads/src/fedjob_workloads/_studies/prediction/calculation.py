@@ -15,7 +15,7 @@ from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.tree import SITE, Node, column
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_equation import Baseline, Equation, EquationVariable
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
+from fedjob_protocol._schemas.study_settings import COX, ORDINAL
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline

@@ -11,7 +11,7 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import critical_value
-from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import RecalibratedRisk
 from fedjob_workloads._studies.prediction.assessment import Assessment
 from fedjob_workloads._studies.prediction.links import INVERSE_LINKS

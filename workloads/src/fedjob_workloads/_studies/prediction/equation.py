@@ -14,7 +14,7 @@ from fedjob_protocol._formula.derived import spelled_out
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import SITE, Node, column
 from fedjob_protocol._schemas.study_equation import Baseline, Equation, EquationInput, EquationVariable, Summand
-from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.strategies._diagnostics import SEPARATED

@@ -13,7 +13,7 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
-from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.prediction.concordance import ranks

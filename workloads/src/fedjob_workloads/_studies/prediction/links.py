@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL
+from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL
 
 
 def logistic(predictors: Floats) -> Floats:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import Measure, MeasureName, Performance
 from fedjob_workloads._studies.prediction.assessment import STEEP, Assessment, risk_group
 from fedjob_workloads._studies.prediction.concordance import binned_pair_sums, concordance

@@ -14,7 +14,7 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.tree import column
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.design.outcome import Outcome

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_parameters import COX
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design

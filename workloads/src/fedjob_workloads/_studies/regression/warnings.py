@@ -15,8 +15,8 @@ from fedjob_protocol._formula.functions import uncoded
 from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, changes_much
 from fedjob_workloads._studies.rounds.view import View
 

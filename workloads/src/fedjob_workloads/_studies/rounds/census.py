@@ -25,7 +25,7 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import is_number, key_among

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
-from fedjob_protocol._schemas.study_parameters import COX, ORDINAL
 from fedjob_protocol._schemas.study_result import site_level
+from fedjob_protocol._schemas.study_settings import COX, ORDINAL
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, outcome_of
 from fedjob_workloads._studies.rounds.census import Census

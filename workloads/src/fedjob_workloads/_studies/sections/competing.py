@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY
+from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_protocol._schemas.study_survival import (
     Cause,
     CompetingRisks,

@@ -17,8 +17,8 @@ from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
-from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL
 from fedjob_protocol._schemas.study_result import Effect, Part
+from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL
 from fedjob_workloads._studies.effects.contrasts import Fitted, compared, not_compared
 from fedjob_workloads._studies.effects.covariance import stored_covariance
 from fedjob_workloads._studies.effects.interaction import interaction_test

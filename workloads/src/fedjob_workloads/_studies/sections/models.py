@@ -4,7 +4,7 @@ The sections of a study call `model_of` with the *view*, which has the formula a
 found. They then use any kind through the interface `Model`.
 """
 
-from fedjob_protocol._schemas.study_parameters import COX, FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
+from fedjob_protocol._schemas.study_settings import COX, FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_workloads._studies.competing.fine_gray import FineGrayModel
 from fedjob_workloads._studies.mixed.model import LinearMixedModel, LogisticMixedModel
 from fedjob_workloads._studies.propensity.weights import weights_of

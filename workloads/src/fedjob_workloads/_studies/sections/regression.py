@@ -25,8 +25,8 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._formula.terms import Term, label
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY, ORDINAL
 from fedjob_protocol._schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
+from fedjob_protocol._schemas.study_settings import FINE_GRAY, ORDINAL
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator

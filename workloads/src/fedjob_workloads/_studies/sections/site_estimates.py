@@ -22,8 +22,8 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_of
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_parameters import COX
 from fedjob_protocol._schemas.study_result import Effect, SiteEffect
+from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import Sum
 from fedjob_protocol.strategies._diagnostics import SEPARATED

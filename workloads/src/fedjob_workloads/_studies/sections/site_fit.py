@@ -11,7 +11,7 @@ from typing import cast
 import numpy as np
 
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_parameters import COX, NEGATIVE_BINOMIAL, ORDINAL
+from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit

@@ -20,8 +20,8 @@ from typing_extensions import override
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.terms import label
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY
 from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
+from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_protocol._schemas.study_survival_rules import varying_term
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID

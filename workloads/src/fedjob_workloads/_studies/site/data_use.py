@@ -17,7 +17,8 @@ from fedjob_client._tables.data_use import DataUse, Grouping, Variable
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._schemas.study_selection import select
+from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.summary import Design
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -44,7 +45,7 @@ class StudyDataUse(DataUse):
     @override
     def named_columns(self) -> frozenset[str]:
         """Return the columns that the study names itself, without those that a dot stands for."""
-        return frozenset(key for each in self._selections for key in each.parameters.selection().read)
+        return frozenset(key for each in self._selections for key in select(each.parameters).read)
 
     @override
     def slope_columns(self) -> frozenset[str]:

@@ -23,7 +23,7 @@ from fedjob_protocol._formula.functions import Levels, operands, source_column
 from fedjob_protocol._formula.terms import Term, distinct, label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code
-from fedjob_protocol._schemas.study_parameters import ORDINAL
+from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
 from fedjob_workloads._studies.design.values import Values

@@ -33,7 +33,7 @@ from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._schemas.study_effects import joint_variables
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.consent.fits import fits_of

@@ -20,7 +20,7 @@ from fedjob_client._datasets.reading.table import Column
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.model_frame import Frame
 

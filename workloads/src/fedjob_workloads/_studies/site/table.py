@@ -46,8 +46,9 @@ from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import MAIN, in_model
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig

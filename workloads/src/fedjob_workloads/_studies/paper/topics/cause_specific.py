@@ -6,7 +6,7 @@ of relapse, even if it leaves the hazard of relapse alone.
 
 from typing import Final
 
-from fedjob_protocol._schemas.study_parameters import FINE_GRAY
+from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_workloads._studies.paper.by_time import (
     HazardRatio,
     cause_title,

@@ -9,7 +9,7 @@ from typing import Final
 from fedjob_client._tables.pooled.refusals import MAX_ADVICE
 from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.tree import Node, column
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import is_number
 from fedjob_workloads._studies.consent.rules import short_names
 from fedjob_workloads._studies.site.project.gaps import Gaps, only_drops_gaps

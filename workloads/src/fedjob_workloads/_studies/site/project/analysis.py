@@ -17,8 +17,9 @@ from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.sites import names_sites
 from fedjob_protocol._formula.tree import FormulaError, column
 from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import Selection, StudyParameters
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import MAIN
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.config import ClientConfig

@@ -17,7 +17,7 @@ from fedjob_protocol._formula.functions import operands, source_column
 from fedjob_protocol._formula.terms import Formula, Term, distinct, label
 from fedjob_protocol._formula.tree import Node, column
 from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_workloads._studies.consent.rules import short_names
 from fedjob_workloads._studies.site.project import advice, parts
 from fedjob_workloads._studies.site.project.gaps import Gaps

@@ -15,7 +15,8 @@ from fedjob_protocol._formula.functions import operands, source_column, unwrappe
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_effects import joint_variables
-from fedjob_protocol._schemas.study_parameters import NEGATIVE_BINOMIAL, Selection
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import NEGATIVE_BINOMIAL
 from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._tables.keys import key_among, value_key
 from fedjob_workloads._studies.consent.fits import fits_of

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from fedjob_client._tables.pooled.ledger import Ledger
 from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.tree import Node, column
-from fedjob_protocol._schemas.study_parameters import Selection
+from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.sample import expressions
