@@ -16,7 +16,7 @@ from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._policy.method_rules import alternatives
 from fedjob_protocol._policy.terms import BUILT_IN, Consents, Objection
-from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_selection import Selection, select
 from fedjob_protocol._schemas.study_settings import StudySettings
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 
@@ -46,7 +46,7 @@ def model_objections(trainers: Sequence[str], model: str) -> Iterator[Objection]
 
 def event_time_refusals(study: StudySettings, consents: Consents) -> Iterator[str]:
     """Refuse a Cox model that compares the patients of different sites at exact times, unless the site consents."""
-    is_within_sites = any(node.is_constant(SITE) for node in study.selection().formula.strata)
+    is_within_sites = any(node.is_constant(SITE) for node in select(study).formula.strata)
     if _has_exact_times(study) and not is_within_sites and not consents.event_times:
         yield NO_CONSENT
 
@@ -57,7 +57,7 @@ def withholds_curves(study: StudySettings, offer: SiteOffer) -> bool:
 
 
 def _has_exact_times(study: StudySettings) -> bool:
-    is_survival = study.selection().formula.time is not None
+    is_survival = select(study).formula.time is not None
     return is_survival and study.time_grid is None
 
 
