@@ -1,7 +1,7 @@
 # Values of the chart. README.md lists them, and values.schema.json validates them.
 
 # Install with rights in the release's namespace only: the operator watches that namespace, and the chart neither reads nor
-# creates anything cluster-wide, whatever crds, rbac.userRoles and admissionPolicy say. See docs/operate/tenants.md.
+# creates anything cluster-wide, whatever crds, rbac.userRoles and admissionPolicy say. See docs/operate/install.md.
 namespaced: false
 
 # Namespaces whose jobs the operator runs. Empty: all, with a ClusterRole. Otherwise the operator has a Role in each of these

@@ -10,7 +10,7 @@ from generator.members import member_docs
 WARNINGS: Final = {
     "SiteConfounds": (
         "A coefficient of a regression changes when each site gets its own intercept. To [adjust for the "
-        "site](../studies/site-effects.md), add the term `.site` to a formula."
+        "site](../studies/regression.md#site-effects-and-mixed-models), add the term `.site` to a formula."
     ),
     "NoEstimate": ("A term of a regression has no estimate, for example because its column is constant or collinear."),
     "DoubtfulFit": (
@@ -59,7 +59,7 @@ def reasons() -> str:
         "A reason is one word, such as `QuorumLost`, that says why a job is in its current phase, or why a client "
         "failed in a round. You find reasons in `status.reason`, in the job's conditions, and in the aggregator's "
         "round log. This page lists all of them, with what to do about each, and then the [warnings](#warnings) about "
-        "a job's result. The [glossary](../concepts/glossary.md) explains the terms.",
+        "a job's result. The [glossary](../concepts/rounds.md#glossary) explains the terms.",
         "Start with `fedjob describe NAME`, which shows the reason and the next step for your job. `NAME` is the name "
         "of a job on a cluster, or the folder of a run on your machine. "
         "[Troubleshooting](../operate/troubleshooting.md) is sorted by symptom instead.",
@@ -71,7 +71,7 @@ def reasons() -> str:
         "## Warnings",
         "A warning does not stop a job, but says that the result may not be what you intended. Each entry of "
         "`status.warnings` has a `reason` and a `message` with the details. [Warnings and "
-        "errors](../training/warnings.md) explains the warnings about training, evaluation and state. These are the "
+        "errors](../training/jobs.md#warnings-and-errors) explains the warnings about training, evaluation and state. These are the "
         "others:",
         table(("warning", "meaning"), [(code(name), meaning) for name, meaning in WARNINGS.items()]),
     )

@@ -15,7 +15,7 @@ def state_machine() -> str:
         "State machines",
         "This page lists the states that a round goes through in the aggregator, and the phases of a job that you see "
         "in `status.phase`. For an explanation in prose, read [How a round works](../concepts/rounds.md) first. The "
-        "[glossary](../concepts/glossary.md) explains the terms.",
+        "[glossary](../concepts/rounds.md#glossary) explains the terms.",
         "The transitions are defined in "
         "[`round_states.py`](../../protocol/src/fedjob_protocol/_records/round_states.py) and "
         "[`conditions.py`](../../operator/src/fedjob_operator/_core/state/conditions.py). A transition that is not "

@@ -22,7 +22,7 @@ def python_api() -> str:
         (
             "This page lists the classes and functions of `import fedjob`, with which you run jobs from a script or a "
             "notebook. For examples, start with [the guide](../training/python.md). The classes for your own training "
-            "code are under [Trainers](trainers.md). The [glossary](../concepts/glossary.md) explains the terms."
+            "code are under [Trainers](trainers.md). The [glossary](../concepts/rounds.md#glossary) explains the terms."
         ),
         (
             "A [`Job`](#job) describes what to train or estimate. `Job.run` and `Job.submit` start the job and return "

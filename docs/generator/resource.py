@@ -107,12 +107,12 @@ def federated_job() -> str:
         "This page lists every field of a manifest, the YAML file that describes a job. The same manifest works with "
         "`fedjob run` on your machine and as a resource on Kubernetes. To write your first one, run `fedjob init`, "
         "and read [Running a job](../training/jobs.md) or [Running jobs on Kubernetes](../operate/jobs.md). The "
-        "[glossary](../concepts/glossary.md) explains the terms.",
+        "[glossary](../concepts/rounds.md#glossary) explains the terms.",
         f"A manifest begins with `apiVersion: {API_VERSION}` and `kind: {KIND}`, and has your settings below `spec`. "
         "Unknown fields of `spec` are refused. Durations are whole seconds. *Immutable* means that you cannot change "
         "the field once the job exists. A dash in the column *default* means that the field is not set; the last "
         "column explains the effect.",
-        f"The built-in [models](../training/models.md) are {_names(MODELS)}. The built-in "
+        f"The built-in [models](../training/jobs.md#built-in-models) are {_names(MODELS)}. The built-in "
         f"[datasets](../training/data.md) are {_names(DATA_SETS)}. With your own trainer, you can use any other name. "
         "Fields for pods and volumes only apply on Kubernetes: `fedjob run` prints which fields it ignores, and "
         "refuses unsupported ones.",

@@ -1,4 +1,4 @@
-# A site that takes part in a job of others, on a Kubernetes cluster of its own (docs/consortium/network.md).
+# A site that takes part in a job of others, on a Kubernetes cluster of its own (docs/consortium/joining.md).
 # Change the address, the token and the policy. Put the data on a volume, here the claim "patients".
 #   kubectl apply -f examples/33-site/deployment.yaml
 apiVersion: v1

@@ -1,5 +1,5 @@
 # Members reach the job "external" (examples/30-external.yaml) at https://federation.example.org.
-# Apply this in the namespace of the job. See docs/consortium/single-job-cluster.md.
+# Apply this in the namespace of the job. See docs/consortium/single-job.md.
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: federation}

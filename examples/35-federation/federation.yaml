@@ -1,4 +1,4 @@
-# One address for all jobs of a namespace, published by gateway.yaml. See docs/consortium/federation-cluster.md.
+# One address for all jobs of a namespace, published by gateway.yaml. See docs/consortium/federation.md.
 apiVersion: fedjob.dev/v1alpha1
 kind: Federation
 metadata: {name: heart}

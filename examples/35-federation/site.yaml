@@ -1,4 +1,4 @@
-# The agent of one site, on the site's own cluster. See docs/consortium/agent.md.
+# The agent of one site, on the site's own cluster. See docs/consortium/joining.md.
 # It needs the claim "patients" with the data, and the invitation:
 #   kubectl create secret generic invitation --from-file=invitation=north.invitation
 apiVersion: v1

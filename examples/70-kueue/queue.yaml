@@ -1,4 +1,4 @@
-# A queue with four GPUs, in which urgent jobs preempt others. See docs/operate/kueue.md.
+# A queue with four GPUs, in which urgent jobs preempt others. See docs/operate/integrations.md.
 apiVersion: kueue.x-k8s.io/v1beta2
 kind: ResourceFlavor
 metadata: {name: any-node}

@@ -1,4 +1,4 @@
-# The health of FederatedJobs in Argo CD, as a patch for its ConfigMap argocd-cm. See docs/operate/argo-cd.md.
+# The health of FederatedJobs in Argo CD, as a patch for its ConfigMap argocd-cm. See docs/operate/integrations.md.
 data:
   resource.customizations.health.fedjob.dev_FederatedJob: |
     local status = obj.status or {}

@@ -1,4 +1,4 @@
-# The client and evaluator of a federated job, and the base image for custom trainers (see docs/operate/images.md).
+# The client and evaluator of a federated job, and the base image for custom trainers (see docs/operate/install.md).
 # The context is the repository's root:  docker build -f images/client/Dockerfile --target client -t fedjob.invalid/client:VERSION .
 # --target client-cuda adds NVIDIA GPU support: CUDA comes as Python wheels, the driver from the node.
 # --target client-torch adds PyTorch as well, both for CUDA 13, and the libraries of pretrained models.

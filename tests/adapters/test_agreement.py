@@ -158,7 +158,7 @@ def test_held_out_data_are_compared_also_if_the_trainer_repeats_the_numbers_of_i
 
 
 def test_the_folder_of_the_guide_numbers_its_classes_from_one_list(root):
-    (code,) = [block for block in blocks(ROOT / "docs/training/agreement.md", "python") if "find_classes" in block]
+    (code,) = [block for block in blocks(ROOT / "docs/training/pytorch.md", "python") if "find_classes" in block]
     exec(code, names := {"torchvision": torchvision, "CLASSES": [*PLANTS]})
     lacking = names["Folder"](root / "lacking", ToTensor())
     assert lacking.targets == [1, 2]

@@ -91,7 +91,7 @@ def test_a_claim_without_a_record_is_read_and_continued_on_the_users_word(cluste
 def test_the_guide(cluster, home, tmp_path):
     shown = [
         text
-        for text in blocks(ROOT / "docs/operate/backup.md", "sh")
+        for text in blocks(ROOT / "docs/operate/storage.md", "sh")
         if re.search("backup|rounds digits|continueF", text)
     ]
     save, restore, read, go_on = shown

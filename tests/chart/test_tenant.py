@@ -1,4 +1,4 @@
-"""A user with the role `admin` in one namespace follows docs/operate/tenants.md, and uses every command."""
+"""A user with the role `admin` in one namespace follows docs/operate/install.md, and uses every command."""
 
 import json
 import shlex
@@ -28,7 +28,7 @@ from tests.support.runs import FEDJOB, environment
 from tests.support.waiting import wait_until
 
 HOME, ALICE = "team-a", "system:serviceaccount:default:alice"
-PAGE = ROOT / "docs/operate/tenants.md"
+PAGE = ROOT / "docs/operate/install.md"
 GRANT, INSTALL, DOCTOR, UPGRADE, UNINSTALL = blocks(PAGE, "sh")
 NAMESPACED = {"ConfigMap", "Deployment", "NetworkPolicy", "Pod", "PodDisruptionBudget", "Role", "RoleBinding"}
 NAMESPACED |= {"Service", "ServiceAccount", "ServiceMonitor", "PodMonitor", "PrometheusRule"}

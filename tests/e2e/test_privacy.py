@@ -113,7 +113,7 @@ def test_members_and_a_pod_spend_the_budget_of_clients_under_secure_sums(kubectl
     authority.chmod(0o644)
     server = f"https://aggregator@{node_address(kubectl, 'members')}"
     options = ("--volume", f"{authority}:/ca.crt:ro", "--env", "FEDJOB_SERVER_CA=/ca.crt")
-    options += ("--volume", "/state", "--env", "FEDJOB_STATE_DIR=/state")  # as in docs/consortium/network.md
+    options += ("--volume", "/state", "--env", "FEDJOB_STATE_DIR=/state")  # as in docs/consortium/joining.md
     with ExitStack() as stack:
         for _ in range(2):
             stack.enter_context(external_client(loaded_images["client"], server, *options))

@@ -1,4 +1,4 @@
-"""The R code of docs/studies/applying.md and report-data.md."""
+"""The R code of docs/studies/prediction.md and report-data.md."""
 
 import subprocess
 

@@ -1,4 +1,4 @@
-"""The code of docs/studies/from-r.md gives data frames with the estimates of R's own `glm`."""
+"""The code of docs/studies/index.md gives data frames with the estimates of R's own `glm`."""
 
 import subprocess
 import sys
@@ -10,7 +10,7 @@ from tests.support.projects import served_project
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
-SETUP, ON_FILES, IN_PROJECT, CATCHING = blocks(ROOT / "docs/studies/from-r.md", "r")
+SETUP, ON_FILES, IN_PROJECT, CATCHING = blocks(ROOT / "docs/studies/index.md", "r")
 POOLING = "rows <- do.call(rbind, lapply(files, function(file) cbind(read.csv(file, stringsAsFactors = TRUE), file)))\n"
 
 

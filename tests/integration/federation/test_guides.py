@@ -19,10 +19,10 @@ from tests.support.tcp_ports import free_port
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 SERVE, INVITE, SHOW, STUDY = blocks(ROOT / "docs/consortium/federation.md", "sh")
-(SUBMIT,) = blocks(ROOT / "docs/consortium/federation-jobs.md", "sh")
-(CHANGE,) = blocks(ROOT / "docs/consortium/federation-changes.md", "sh")
+(SUBMIT,) = blocks(ROOT / "docs/consortium/federation.md", "sh")
+(CHANGE,) = blocks(ROOT / "docs/consortium/federation.md", "sh")
 JOIN, KEYS, CONFIRM, APPROVE = blocks(ROOT / "docs/consortium/joining.md", "sh")
-POLICY, SERVICE, _ON_KUBERNETES, LEAVE = blocks(ROOT / "docs/consortium/agent.md", "sh")
+POLICY, SERVICE, _ON_KUBERNETES, LEAVE = blocks(ROOT / "docs/consortium/joining.md", "sh")
 
 
 def shell(script, folder):

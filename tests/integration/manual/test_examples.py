@@ -141,7 +141,7 @@ def test_the_manifest_of_the_guide_runs_with_the_trainer_of_the_guide(tmp_path):
 
 
 def test_the_guide_for_scikit_learn_trains_on_own_files_and_gives_the_model_back(tmp_path):
-    guide = ROOT / "docs/training/scikit-learn.md"
+    guide = ROOT / "docs/training/frameworks.md"
     trainer, loading = blocks(guide, "python")
     (tmp_path / "job.yaml").write_text(blocks(guide, "yaml")[0])
     (tmp_path / "client.py").write_text(trainer)

@@ -12,7 +12,7 @@ from tests.support.runs import FEDJOB, environment, fedjob, live_run, manifest, 
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
 
-JOINING = ROOT / "docs/consortium/join-job.md"
+JOINING = ROOT / "docs/consortium/single-job.md"
 POLICY = ROOT / "docs/consortium/policy.md"
 SERVING = ROOT / "docs/consortium/single-job.md"
 

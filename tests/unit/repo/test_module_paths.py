@@ -15,7 +15,7 @@ LOGGER_NAMES = {"fedjob_client.agent"}
 
 def documented_paths():
     """Return the paths in the manual's table of public names, with the packages above them."""
-    table = section(ROOT / "docs/reference/compatibility.md", "Public names")
+    table = section(ROOT / "docs/reference/upgrading.md", "Public names")
     paths = set(OUR_PACKAGES)
     for package, cell in re.findall(r"^\| `(fedjob_\w+)\.` \|(.*)", table, re.MULTILINE):
         for name in re.findall(r"`([\w.]+)`", cell):

@@ -20,7 +20,7 @@ def open(target: StrPath, **where: Unpack[ClusterArguments]) -> Run:
     """Return the run in a folder or, with any of the `ClusterArguments`, the job with this name on a cluster.
 
     `namespace=None` selects the current namespace. `pvc/NAME`, or the name of a deleted job, opens a
-    [kept volume](../operate/backup.md#reading-the-model-of-a-deleted-job).
+    [kept volume](../operate/storage.md#reading-the-model-of-a-deleted-job).
     """
     source = results_of(os.fspath(target), cluster_of(where)) if where else RunFolder(local_path(target).absolute())
     source.load()  # raises if there is no such job

@@ -162,7 +162,7 @@ class Job:
         clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
         clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
             cluster; `run` chooses more if the machine is too small for one process per client.
-        vectorize: Let the clients of a process [train together](../training/vectorize.md).
+        vectorize: Let the clients of a process [train together](../training/simulation.md).
         **spec: [Fields of the spec](federatedjob.md), as for `replace`.
     """
 
@@ -274,7 +274,7 @@ class Job:
             privacy: The value of `spec.privacy`, such as `{"secure_aggregation": {}}`.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), so that the report can
                 compare the models.
-            **parameters: `label`, `group` and the other [parameters](../training/images-and-texts.md), also in
+            **parameters: `label`, `group` and the other [parameters](../training/data.md), also in
                 snake_case.
         """
         request = _examples_request(IMAGES, images, base, parameters)
@@ -308,7 +308,7 @@ class Job:
             privacy: The value of `spec.privacy`, such as `{"secure_aggregation": {}}`.
             local_baseline: Let each site also [train alone](../studies/local-baseline.md), so that the report can
                 compare the models.
-            **parameters: `text`, `label`, `group` and the other [parameters](../training/images-and-texts.md),
+            **parameters: `text`, `label`, `group` and the other [parameters](../training/data.md),
                 also in snake_case. Without `label`, the job tunes a language model.
         """
         request = _examples_request(TEXTS, texts, base, parameters)
@@ -359,7 +359,7 @@ class Job:
             clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`.
             clients_per_pod: Clients that share a pod or process, in all groups that are not external.
             vectorize: Let the clients of a process
-                [train together](../training/vectorize.md).
+                [train together](../training/simulation.md).
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
                 restores the default. A string, as in `strategy="FedAdam"`, sets the `name` of that section; changing
                 the name drops the section's parameters. The name of a strategy may be your class: `strategy={"name":
@@ -526,12 +526,12 @@ class Job:
         replace: bool = False,
         **where: Unpack[ClusterArguments],
     ) -> Run:
-        """Create the job on a cluster, [with its code](../training/submitting.md), and return at once.
+        """Create the job on a cluster, [with its code](../operate/jobs.md), and return at once.
 
         Args:
             code: Send the files of your trainer and your algorithm. By default they are sent. The exception is a
                 trainer from a file, in a group with a [custom container
-                image](../training/submitting.md#which-copy-of-the-trainer-runs), if the job has no algorithm of yours.
+                image](../operate/jobs.md#which-copy-of-the-trainer-runs), if the job has no algorithm of yours.
             include: Glob patterns of more files to send, relative to the folder from which your code is imported.
             image: Run the clients in this container image, with the trainer's files.
             replace: Delete a job of the same name first.

@@ -108,7 +108,7 @@ class Model(Mapping[str, NDArray[Any]]):
         """Write the model as it was committed, and its card to `FILE.json`; return the file.
 
         Args:
-            file: A path, or the URL of an [object](../operate/object-stores.md). Default: `JOB-round-N.FORMAT`.
+            file: A path, or the URL of an [object](../operate/integrations.md). Default: `JOB-round-N.FORMAT`.
             format: `safetensors` (the checkpoint itself), `npz`, `pt`, `xgboost` for trees, or `pretrained` as for
                 `save_pretrained`. Default: chosen by the file's extension, or else safetensors.
             force: Replace an existing file.

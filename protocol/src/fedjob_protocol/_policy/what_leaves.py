@@ -428,8 +428,8 @@ _TRAINING: Final = OutputGroup[JobAtSite](
             content=(
                 "The client sends the update, the number of examples, and metrics. With a listed algorithm, it "
                 "sends the values that `fedjob-client check` names. It also sends the round in which your [stored "
-                "state](../training/state.md) began, the names of settings that the trainer did not read, and "
-                "fixed words for [warnings](../training/warnings.md) or for a loss that is not finite."
+                "state](../training/trainer.md) began, the names of settings that the trainer did not read, and "
+                "fixed words for [warnings](../training/jobs.md) or for a loss that is not finite."
             ),
             limits="`report.metrics`, `allowSmallGroups`",
             lines=_update,

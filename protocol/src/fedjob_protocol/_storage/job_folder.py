@@ -31,7 +31,7 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.wire import Message
 
 FORMAT: Final = 1
-"""The newest format that this version reads; `docs/reference/compatibility.md` lists all."""
+"""The newest format that this version reads; `docs/reference/upgrading.md` lists all."""
 MANIFEST_FILE: Final = "manifest.json"
 LOCK_FILE: Final = ".lock"
 LOCK_SECONDS: Final = 10.0

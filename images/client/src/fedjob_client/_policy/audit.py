@@ -1,7 +1,7 @@
 """The format and the file of a site's audit log, ``audit.jsonl``: a line of JSON for each message that it sends.
 
 A line is on the disk before its message leaves. A federation's agent and the clients of parallel jobs append to one
-file, under a lock. The manual explains the fields in ``docs/consortium/audit-log.md``.
+file, under a lock. The manual explains the fields in ``docs/consortium/what-leaves.md``.
 """
 
 import json

@@ -126,7 +126,7 @@ class Reported(Message):
 
 
 class Allowance(StrEnum):
-    """A leak that a site accepts although it demands privacy; see docs/consortium/require-privacy.md."""
+    """A leak that a site accepts although it demands privacy; see docs/consortium/policy.md."""
 
     CHANGING_ROSTER = sum_rules.CHANGING_ROSTER
     """A secure sum may lack some of the listed sites, so the difference of two sums may show one site."""

@@ -12,7 +12,7 @@ For example, with the manifest's data set::
 For your own data override `TorchTrainer.make_loader`, for your own training loop `TorchTrainer.fit`. PyTorch is not a
 dependency of this package; install it yourself.
 
-`docs/training/tensors.md` says which tensors are shared.
+`docs/training/pytorch.md` says which tensors are shared.
 
 For maintainers: this folder imports the trainer interface and the data sets, and knows nothing of tasks or rounds.
 `_loop` and `_stepper` are the default loop, and `_ranks` spreads it over several GPUs. `_tensor_roles` decides which
