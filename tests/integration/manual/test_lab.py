@@ -149,7 +149,10 @@ def test_the_table_of_the_derivation_is_right():
 
 
 def test_logistic_regression_finds_the_probability_of_the_labels(lab):
-    rounds = by_rounds(run_as_printed(block_of("Logistic regression"), lab))
+    linear = r"\"epochs\": 50, \"learning_rate\": 0.01"
+    logistic = r"\"model\": \"logistic\", \"epochs\": 200, \"learning_rate\": 0.1"
+    loop = block_of("Several rounds").replace(linear, logistic)
+    rounds = by_rounds(run_as_printed(loop, lab))
     assert len(rounds) == 5
     w, b = rounds[-1]
     assert w == pytest.approx(1.5, abs=0.2)
@@ -159,7 +162,7 @@ def test_logistic_regression_finds_the_probability_of_the_labels(lab):
 
 def test_every_shell_block_of_the_page_was_run():
     run = [block_of("One round with curl", number) for number in range(4)]
-    run += [block_of("Several rounds"), block_of("Logistic regression")]
+    run.append(block_of("Several rounds"))
     assert blocks(PAGE, "bash") == run
 
 
