@@ -1,5 +1,5 @@
 # Differential privacy for records: each site adds noise, so that no update tells much about one of its examples.
-#   fedjob validate examples/81-record-privacy.yaml    # the epsilon of the whole job, before it runs
+#   fedjob check examples/81-record-privacy.yaml    # the epsilon of the whole job, before it runs
 #   fedjob run examples/81-record-privacy.yaml
 # The noise is secret, so two runs end with different models.
 apiVersion: fedjob.dev/v1alpha1

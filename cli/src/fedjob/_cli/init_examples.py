@@ -82,7 +82,7 @@ def init_examples(
         raise FedjobError(_remedy(file, " ".join(survey.errors)))
     document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in draft.notes]
-    above = [f"Fine-tuning on {data}. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`."]
+    above = [f"Fine-tuning on {data}. Check changes with `fedjob check FILE`, and run it with `fedjob run FILE`."]
     # The sites get the manifest too, so in a job with privacy it must not describe their data.
     below = [] if draft.is_private else ["Found in the examples:", *facts]
     write_manifest(file, manifest_text(document, [*above, *choices, *baseline_comment(document)], below), force=force)

@@ -18,7 +18,7 @@ def write_for_federation(
     """Write a manifest that was drafted from the catalogue of a federation."""
     document = with_baseline(draft.document, is_wanted=local_baseline)
     lines = [*(f"note: {line}" for line in draft.notes), *(f"warning: {line}" for line in draft.warnings)]
-    title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
+    title = f"A study of the federation {name}. Check changes with `fedjob check FILE{cluster_options(cluster)}`."
     comments = [title, *lines, *baseline_comment(document)]
     write_manifest(file, manifest_text(document, above=comments, below=[]), force=force)
     answer(

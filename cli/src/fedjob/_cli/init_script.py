@@ -23,7 +23,7 @@ from fedjob_protocol._policy.script_commands import ScriptCommand
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
 
-_TITLE: Final = "Each client runs the script. Use this file with `fedjob try`, `fedjob run` or `fedjob submit`."
+_TITLE: Final = "Each client runs the script. Use this file with `fedjob check`, `fedjob run` or `fedjob submit`."
 _HINTS: Final = (
     (
         'A group can have `args: [--lr, "0.1"]`, `gpus: 1`, `torchrunProcesses: 2`, and `data: {path: FOLDER}`, which '
@@ -59,7 +59,7 @@ def init_script(file: Path, options: Mapping[str, Any], cluster: "Cluster | None
         {"files": [str(file)], "notes": notes},
         *lines,
         f"wrote {file}",
-        f"check one client with: fedjob try {shlex.quote(str(file))}",
+        f"check it with: fedjob check {shlex.quote(str(file))}",
         f"run it with: fedjob run {shlex.quote(str(file))}",
     )
 

@@ -71,7 +71,7 @@ def init_tables(
         raise FedjobError(_remedy(file, " ".join(survey.errors)))
     document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in draft.notes]
-    above = ["A study of tables. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`.", *choices]
+    above = ["A study of tables. Check changes with `fedjob check FILE`, and run it with `fedjob run FILE`.", *choices]
     below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
     if draft.is_private:  # the sites get the manifest too, so it must not describe their data
         below = []

@@ -244,7 +244,7 @@ def packing_note(
     room = _shortage(spec, measured or {}, machine) or f"{machine.memory_bytes / 1e9:.1f} GB"
     return (
         f"{note}, since one for each would not fit into {room}; change that with "
-        f"{setting}; check with `{'fedjob try' if is_command else 'job.try_client()'}` that your trainer shares no "
+        f"{setting}; check with `{'fedjob check' if is_command else 'job.try_client()'}` that your trainer shares no "
         "state between clients"
     )
 

@@ -5,7 +5,7 @@ from typing import Final
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 
 TEMPLATE: Final = f"""\
-# A federated training job. Run it on this machine with `fedjob run FILE`, check it with `fedjob validate FILE`, or
+# A federated training job. Run it on this machine with `fedjob run FILE`, check it with `fedjob check FILE`, or
 # submit it to a cluster with `kubectl apply -f FILE`. Optional fields are commented out: remove "# " to use them.
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob

@@ -35,6 +35,7 @@ from fedjob_protocol._runtime.gpus import gpus_variable
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.system import UTF8_STREAMS
 from fedjob_protocol._runtime.user import user_variables
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
 from fedjob_protocol.training import TrainingConfig
@@ -54,16 +55,14 @@ class Hosting:
 
 
 def trial_settings(
-    job: FederatedJob, index: int, import_path: str, hosting: Hosting
+    job: FederatedJob, index: int, import_path: str, hosting: Hosting, preparation: Preparation | None = None
 ) -> tuple[list[str], dict[str, str]]:
     """Return the last arguments and the environment of the trial's process.
 
     The arguments are the names of two environment variables, whose JSON may be too long for a command line.
     """
     job = with_layout(job)
-    indices = client_indices(job.status.layout)
-    if index not in indices:
-        raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
+    check_index(job, index)
     group = client_group(job, index)
     if group == federation_group(job.spec) and (problem := data_at_sites(job)):
         if group.trainer is None:
@@ -78,6 +77,7 @@ def trial_settings(
         evaluator=_evaluator(job, import_path),
         leaks=_leak_check(job, index, import_path, hosting),
         host=host_to_measure(job, index, import_path, hosting.chosen),
+        preparation=preparation,
     )
     environment = {
         **FIXED_HASH_SEED,
@@ -90,6 +90,13 @@ def trial_settings(
     for name, document in documents.items():
         environment |= as_variables(name, document.model_dump_json(by_alias=True))
     return [*documents], environment
+
+
+def check_index(job: FederatedJob, index: int) -> None:
+    """Raise `UsageError` unless the job's layout has a client with this index."""
+    indices = client_indices(job.status.layout)
+    if index not in indices:
+        raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
 
 
 def data_at_sites(job: FederatedJob) -> str | None:
@@ -176,13 +183,21 @@ def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hostin
     )
 
 
-def run_trial(job: FederatedJob, index: int, home: Path, import_path: str, hosting: Hosting) -> dict[str, Any]:
+def run_trial(
+    job: FederatedJob,
+    index: int,
+    home: Path,
+    import_path: str,
+    hosting: Hosting,
+    *,
+    preparation: Preparation | None = None,
+) -> dict[str, Any]:
     """Return the figures of a trial.
 
     Raises:
         ProgramError: If the trainer fails, with its traceback; or if it leaks state in a job with hosts.
     """
-    arguments, environment = trial_settings(job, index, import_path, hosting)
+    arguments, environment = trial_settings(job, index, import_path, hosting, preparation)
     process = subprocess.run(  # noqa: S603 - our own program
         module_command(TRIAL, "json", *arguments),
         cwd=home,

@@ -525,7 +525,7 @@ class Reason(StrEnum):
     TABLE_MISMATCH = (
         "TableMismatch",
         "The survey found that the tables do not fit together; nothing was trained.",
-        "Correct the file or the setting in the message, and start a new job. `fedjob survey` lists all findings.",
+        "Correct the file or the setting in the message, and start a new job. `fedjob check` lists all findings.",
     )
     CLIENTS_DISAGREE = (
         "ClientsDisagree",
@@ -553,7 +553,7 @@ class Reason(StrEnum):
         "PrivacyBudgetTooSmall",
         "The first round would exceed the budget of differential privacy.",
         (
-            "Raise `noiseMultiplier` to the value that `fedjob validate` prints, or raise `maxEpsilon`. Only a site "
+            "Raise `noiseMultiplier` to the value that `fedjob check` prints, or raise `maxEpsilon`. Only a site "
             "can change the budget in its policy."
         ),
         Trait.PERMANENT,

@@ -5,6 +5,7 @@ its own configuration, so these messages tell it what the rest of the job would 
 several clients. A *leak* is state that passes from one of them to the next, for example through a global variable.
 """
 
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import Message
@@ -34,6 +35,8 @@ class TrialOptions(Message):
     """True if the job's evaluator reads other data than the client."""
     evaluator: ClientConfig | None = None
     """The configuration of the evaluator, which is tried if the client has no held-out examples."""
+    preparation: Preparation | None = None
+    """The coding of columns and classes for all sites, or ``None`` to derive one from this client's data."""
     leaks: LeakCheck | None = None
     """The test for leaks, or ``None`` to skip it."""
     host: ClientConfig | None = None

@@ -61,7 +61,7 @@ class Differential(Message):
     clip_norm: Annotated[Number, Field(ge=1e-6, le=1e4)] = 1.0
     """Largest norm of an example's gradient, or of a client's update. Default 1."""
     noise_multiplier: Annotated[Number, Field(ge=0.1, le=1e3)]
-    """Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` prints the value that is needed to
+    """Standard deviation of the noise, as a multiple of clipNorm. `fedjob check` prints the value that is needed to
     stay within maxEpsilon."""
     delta: Annotated[Number, Field(ge=1e-30, le=0.1)] = 1e-5
     """Probability with which epsilon may be exceeded; choose it well below 1/n, where n is the number of protected

@@ -106,7 +106,7 @@ class StudyTrainerPart(WorkloadTrainer):
         further = [f", {len(other)} in model {name!r}" for name, other in table.frames.items() if other is not frame]
         rows = f"{len(frame)} of {frame.offered} rows{''.join(further)}"
         return TrialRound(
-            line=f"formula: this client would analyse {rows}; `fedjob survey` checks it against all sites",
+            line=f"formula: this client would analyse {rows}; `fedjob check` compares all sites",
             results={"name": config.site_algorithm.name, "results": [], "rows": len(frame)},
         )
 

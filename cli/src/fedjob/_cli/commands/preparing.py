@@ -30,6 +30,33 @@ _FINE_TUNING_OPTIONS = ("images", "texts", "base", "lora", "text")
 _SCRIPT_OPTIONS = ("script", "clients", "federation", "data", "secure_aggregation", "overrides")
 
 
+@cli.command("check")
+@MANIFEST
+@OVERRIDES
+@click.option(
+    "--client",
+    "index",
+    type=click.IntRange(0),
+    help="Index of the client to try.  [default: the first one that is not external]",
+)
+@ON_CLUSTER
+def check_command(file: Path, overrides: tuple[str, ...], index: int | None, cluster: "Cluster | None") -> None:
+    """Check the manifest, data and training of the job in FILE.
+
+    Validates the manifest, and compares the sites' tables, images or texts. If the job trains, one client then runs
+    your trainer or script briefly in this terminal, where breakpoint() works. A job for a federation is checked against
+    the catalogue of the data that the sites offer. The last lines say what was not checked.
+
+    Files and packages may be missing here if the manifest has settings for a cluster, or if you give -n. The commands
+    `validate`, `survey` and `try` each do one of these steps.
+
+    Exit codes: 0 no problem was found, 1 the data or the training failed, 2 wrong manifest or usage.
+    """
+    from fedjob._cli.check import check
+
+    check(file, overrides, cluster, index)
+
+
 @cli.command("validate")
 @MANIFEST
 @OVERRIDES

@@ -74,7 +74,7 @@ def rounds_command(target: str, events: Path | None, mlflow: str | None, cluster
 
 @cli.group("model")
 def model_group() -> None:
-    """Inspect and download models."""
+    """Download a model with `model pull`, or inspect it."""
 
 
 @model_group.command("show")

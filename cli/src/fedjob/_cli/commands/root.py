@@ -15,12 +15,13 @@ PLUGIN = "kubectl fedjob"
 LOCAL = frozenset({"run", "try", "partition", "survey", "data", "lab", "server"})
 """Commands that do not use a cluster."""
 TASKS = (
-    ("Prepare a job", ("init", "validate", "try", "survey", "partition", "data")),
-    ("Run a job", ("run", "submit", "stop", "resume", "delete")),
-    ("Follow a job", ("list", "describe", "watch", "logs", "rounds", "open")),
-    ("Use the results", ("report", "model", "predict", "verify")),
-    ("Work with other sites", ("federation", "server", "lab")),
-    ("Set up", ("doctor", "completion")),
+    ("Start here", ("init", "check", "run", "describe", "report", "predict", "model")),
+    ("Work with other sites", ("federation",)),
+    ("Use a cluster", ("submit", "doctor")),
+    ("Follow a job", ("list", "watch", "logs", "rounds", "open")),
+    ("Manage a job", ("stop", "resume", "delete")),
+    ("Do a single check", ("validate", "survey", "try", "partition", "verify")),
+    ("Other commands", ("data", "completion", "server", "lab")),
 )
 """Headings of ``--help``, with their commands in the order of use."""
 
@@ -126,9 +127,9 @@ class Commands(click.Group):
 def cli() -> None:
     """Run federated learning jobs on this machine or on Kubernetes.
 
-    To begin, write a manifest with `fedjob init`, and run it with `fedjob run job.yaml`. `fedjob COMMAND --help` shows
-    the options of a command. Where a command takes a TARGET, give the folder of a local run or the name of a job on a
-    cluster.
+    To begin, write a manifest with `fedjob init`, check it with `fedjob check job.yaml`, and run it with `fedjob run
+    job.yaml`. `fedjob COMMAND --help` shows the options of a command. Where a command takes a TARGET, give the folder
+    of a local run or the name of a job on a cluster.
     """
 
 

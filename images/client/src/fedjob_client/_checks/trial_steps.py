@@ -88,7 +88,11 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         loader = JobLoader(config, Settings(state_dir=Path(folder)))
         job = loader.load(config)
-        preparation = job.call(index, _survey)
+        preparation = options.preparation
+        if preparation is None:
+            preparation = job.call(index, _survey)
+        else:
+            job.call(index, lambda _: None, preparation=preparation)  # only applies the preparation
         base: Params = {}
         digest = ""
         if config.training:
@@ -214,7 +218,7 @@ def _survey(job: Loaded) -> Preparation | None:
     for line in (*survey.notes, *survey.warnings):
         print(f"note: {line}")
     if preparation is None:
-        raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
+        raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob check` sees all)")
     return preparation
 
 

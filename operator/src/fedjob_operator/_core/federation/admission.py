@@ -51,7 +51,7 @@ def await_admission(context: Context) -> Step | None:
         return failed(context, status, Reason.STOPPED, "stopped by a request")
     if analysis is None:
         message = "the sites cannot approve this job: its initial model has no known digest, or its data are invalid"
-        return failed(context, status, Reason.INVALID_SPEC, f"{message}; check it with `fedjob validate`")
+        return failed(context, status, Reason.INVALID_SPEC, f"{message}; check it with `fedjob check`")
     if federation.analysis != analysis.digest:
         return hold(context, _proposed(status, federation, analysis))
     if refusal := hub_refusal(context):

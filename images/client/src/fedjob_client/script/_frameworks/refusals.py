@@ -103,7 +103,7 @@ def of_lightning(library: ModuleType, trainer: Any) -> Iterator[str]:
     if getattr(trainer, "_val_check_time_interval", None):
         yield "val_check_interval is a time, so no two runs would be equal; give it in batches"
     if trainer.fast_dev_run:
-        yield "fast_dev_run would train on a few batches only; remove it, and test with `fedjob try`"
+        yield "fast_dev_run would train on a few batches only; remove it, and test with `fedjob check`"
     if trainer.reload_dataloaders_every_n_epochs:
         yield f"reload_dataloaders_every_n_epochs {UNKEPT}, and change the dataset in on_train_epoch_start"
 
