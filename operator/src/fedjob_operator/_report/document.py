@@ -185,7 +185,7 @@ class ArmTable(Answer):
 
 
 class FittedModel(Answer):
-    """A formula, and the figures of its fit."""
+    """A formula, and the statistics of its fit."""
 
     name: str
     formula: str
@@ -328,9 +328,11 @@ class SiteBaseline(Answer):
     metric: str | None = None
     """The name of the metric that the verdict rests on."""
     problem: str | None = None
+    """The reason why the site is not compared."""
     is_hidden: bool = False
     rounds_alone: int | None = None
     rounds_counted: int | None = None
+    """The number of rounds in which the site's update counted."""
     metrics: dict[str, ComparedFigure] = Field(default={})
     confusion: Confusions | None = None
     roc: Rocs | None = None
@@ -351,51 +353,78 @@ class Report(Answer):
     """The results of a complete job. Parts that do not apply are empty."""
 
     job: str
+    """The job's name."""
     title: str
+    """The heading of the report."""
     finished_at: datetime
+    """The time at which the job ended."""
     round: int
+    """The round of the model that the report describes."""
     digest: str
+    """The digest of that model."""
     min_cell: int
     """The smallest count above 0 that is shown."""
     rows: tuple[Row, ...]
     """Training rows, then those that are held out or left out."""
     table1: tuple[Variable, ...]
+    """The characteristics by site. For a formula, Table 1 by group is in `baseline`."""
     ratio: str | None
-    """Name of the exponential of a coefficient, if it has a meaning."""
+    """The meaning of ``exp(estimate)``, such as an odds ratio or a hazard ratio."""
     coefficients: tuple[Coefficient, ...]
+    """The adjusted estimates. A model that was trained by averaging has no intervals."""
     caveats: tuple[str, ...]
     """The sentences below the coefficients that state their limits."""
     metrics: Metrics
+    """The overall metrics, and the rounded ones of each site."""
     roc: tuple[RocPoint, ...]
+    """The points of the ROC curve."""
     calibration: tuple[RiskGroup, ...]
+    """The points of the calibration curve."""
     warnings: tuple[str, ...]
+    """The warnings about the data and the fit."""
     notes: tuple[str, ...]
+    """Further remarks on the results."""
     methods: str
+    """The paragraph on the methods."""
     site_count: int = Field(default=0, exclude=True)
     project: ProjectSample | None = Field(default=None, exclude_if=is_absent)
+    """In a project: its sample, and the rows that it leaves out."""
     privacy: dict[str, Any] | None = Field(default=None, exclude_if=is_absent)
+    """The job's protection, if it has any."""
     omissions: tuple[str, ...] | None = Field(default=None, exclude_if=is_absent)
     """The sentences that say which parts the job's privacy settings rule out."""
     results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)
     """The tables, curves and texts of the algorithm, which decides alone what they show."""
     survival: tuple[GroupSurvival, ...] = ()
+    """The Kaplan-Meier curve of each group, or of ``all``. A median that is not reached is ``None``."""
     model: FittedModel | None = Field(default=None, exclude_if=is_absent)
-    """The fitted formula. Only a study has the fields from `survival` to `site_effects`."""
+    """The fitted formula of a study."""
     flow: RowFlow | None = Field(default=None, exclude_if=is_absent)
+    """The numbers of a study's flow diagram."""
     baseline: ArmTable | None = Field(default=None, exclude_if=is_absent)
+    """Table 1 of a study."""
     crude: tuple[Coefficient, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The estimate of each main effect without the other terms."""
     thresholds: tuple[Coefficient, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The thresholds of an ordinal model."""
     tests: tuple[HypothesisTest, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The tests of interactions, and of terms with several coefficients."""
     log_rank: HypothesisTest | None = Field(default=None, exclude_if=is_absent)
+    """The log-rank test between the groups."""
     proportional_hazards: tuple[HypothesisTest, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The tests of proportional hazards."""
     site_effects: tuple[SiteEffects, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The estimates of each site, their common and random means, and the test of heterogeneity."""
     titles: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
     """The labels or units that the files give their columns."""
     history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
-    """The metrics by round, for a job on images or texts."""
+    """For images and texts: the rounded overall metrics of up to 50 rounds."""
     fine_tuning: FineTuning | None = Field(default=None, exclude_if=is_absent)
+    """The pretrained model and its settings."""
     trees: Trees | None = Field(default=None, exclude_if=is_absent)
+    """The size, learning curve and column importance of boosted trees."""
     local_baseline: LocalBaseline | None = Field(default=None, exclude_if=is_absent)
+    """The comparison with the models that the sites have trained alone."""
     unit: str = Field(default="rows", exclude=True)
     """The word for what the tables count: rows, pictures or texts."""
     time: str = Field(default="", exclude=True)

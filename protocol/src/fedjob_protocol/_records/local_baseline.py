@@ -72,10 +72,10 @@ class OfBoth(Answer, Generic[Figure]):
 
 
 class Confusions(OfBoth[Confusion]):
-    """The confusion matrices of both models."""
+    """The confusion matrices of both models, with a row for each true class."""
 
     min_cell: int = Field(ge=1, le=2**31)
-    """The ``least`` of `coarsened`."""
+    """The limit below which a count is too small to show."""
 
     @model_validator(mode="after")
     def _square(self) -> Self:
@@ -88,7 +88,7 @@ class Confusions(OfBoth[Confusion]):
 
 
 class Rocs(OfBoth[Roc]):
-    """The ROC curves of both models."""
+    """The ROC curves of both models, as shares of false and true positives."""
 
     min_cell: int = Field(ge=1, le=2**31)
     """A step has no example of a class, or at least this many."""

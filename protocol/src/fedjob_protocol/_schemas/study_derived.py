@@ -38,7 +38,9 @@ class Definition(Message):
     """A derived column in a manifest."""
 
     name: str
+    """The name by which formulas use the column."""
     expression: Annotated[Node, BeforeValidator(_parsed), AfterValidator(verified), WithJsonSchema({"type": "string"})]
+    """Its definition in R's notation, such as `age >= 65`."""
 
 
 def _as_definitions(value: object) -> object:

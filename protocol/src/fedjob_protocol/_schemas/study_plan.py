@@ -37,6 +37,7 @@ class PlanEntry(Message):
     model_config = ConfigDict(extra="allow")
 
     name: Annotated[Line, Field(min_length=1, max_length=80)]
+    """The model's name in the report."""
     without: Annotated[tuple[Line, ...], Field(max_length=20)] = ()
     """The main model's settings that this one does not take."""
 

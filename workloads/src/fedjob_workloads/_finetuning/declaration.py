@@ -24,7 +24,8 @@ class LoraParameters(Message):
     alpha: Annotated[Number, Field(gt=0, le=1e4)] = 16.0
     """An adapter's output is multiplied by alpha / rank."""
     targets: Annotated[tuple[LayerName, ...], Field(min_length=1, max_length=64)] | None = None
-    """Ends of the names of the layers that get adapters, such as ``q_proj``. Default: all that can."""
+    """Endings of the names of the layers that get adapters, such as ``q_proj``. The default is all plain linear and
+    convolutional layers, except ``out_proj`` and ``dt_proj`` in Mamba."""
     base_type: Precision | None = Field(default=None, exclude_if=is_absent)
     """Keep the frozen base in BFloat16 or Float16, which halves its memory. Default: float32."""
 
@@ -33,20 +34,20 @@ class PretrainedParameters(Message):
     """``model.parameters`` of every pretrained model."""
 
     base: Annotated[str, Field(min_length=1, max_length=1024)]
-    """Name of a model on the hub, or its folder."""
+    """Name of a model on the model hub, or a folder as ``save_pretrained`` writes it."""
     revision: Annotated[str, Field(pattern=r"^[0-9a-f]{40}$")] | None = None
     """Commit of the base on the hub. Default: the newest."""
     digest: Sha256Digest | None = None
     """The digest of the base's weights, configuration and processor. Each client verifies it."""
     lora: LoraParameters | None = None
-    """Train adapters and the head, and leave the base frozen. Default: train all weights."""
+    """Train adapters and the head, and freeze the base; ``{}`` gives the defaults. Otherwise, all weights train."""
 
 
 class ImageModelParameters(PretrainedParameters):
     """``model.parameters`` of ``image-classifier``."""
 
     image_size: Annotated[int, Whole(8, 2048)] | None = None
-    """Height and width in pixels that pictures are scaled to. Default: those of the base."""
+    """Height and width in pixels that images are scaled to. The default is the base's; ViT accepts no other."""
 
 
 class TextModelParameters(PretrainedParameters):
@@ -60,7 +61,8 @@ class TextClassifierParameters(TextModelParameters):
     """``model.parameters`` of ``text-classifier``."""
 
     frozen_embeddings: StrictBool | None = None
-    """Neither train nor send the embeddings of the tokens, a large part of a small base. Default false."""
+    """Neither train nor send the token embeddings, whose update shows which tokens occur in a site's texts. The default
+    is false, but ``fedjob init`` sets it unless you use ``--lora``."""
 
 
 class Pretrained:
@@ -73,7 +75,7 @@ class Pretrained:
 
 @built_in("image-classifier", ImageModelParameters)
 class ImageClassifier(Pretrained):
-    """The model ``image-classifier``."""
+    """A pretrained model that gives each image one class. It needs the dataset ``images``."""
 
     traits = ModelTraits(title="Fine-tuned image classifier", data_set="images")
     trainer = "fedjob_workloads._finetuning.trainers.image_classifier:ImageClassifierTrainer"
@@ -81,7 +83,7 @@ class ImageClassifier(Pretrained):
 
 @built_in("text-classifier", TextClassifierParameters)
 class TextClassifier(Pretrained):
-    """The model ``text-classifier``."""
+    """A pretrained model that gives each text one class. It needs the dataset ``texts`` with a label."""
 
     traits = ModelTraits(title="Fine-tuned text classifier", data_set="texts")
     trainer = "fedjob_workloads._finetuning.trainers.text_classifier:TextClassifierTrainer"
@@ -89,7 +91,7 @@ class TextClassifier(Pretrained):
 
 @built_in("language-model", TextModelParameters)
 class LanguageModel(Pretrained):
-    """The model ``language-model``."""
+    """A pretrained decoder that predicts the next token. It needs the dataset ``texts`` without a label."""
 
     traits = ModelTraits(title="Fine-tuned language model", data_set="texts", generates_text=True)
     trainer = "fedjob_workloads._finetuning.trainers.language_model:LanguageModelTrainer"

@@ -10,7 +10,7 @@ from fedjob_workloads._trees.parameters import BOOSTING, TREES, TreeParameters
 
 @built_in(TREES, TreeParameters)
 class Trees:
-    """The model ``trees``."""
+    """Gradient-boosted trees for a ``table``, with cross-entropy for classes or the squared error for a number."""
 
     traits = ModelTraits(
         title="Gradient-boosted trees",

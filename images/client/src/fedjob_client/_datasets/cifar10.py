@@ -98,7 +98,7 @@ TEST: Final = ("test_batch",)
 
 @built_in("cifar10")
 def cifar10(config: DataConfig, *_: object) -> Source:
-    """Return the data set ``cifar10``."""
+    """Read the published binary or Python version of CIFAR-10, from its folder or its archive."""
     path, version = _find(Path(config.path) if config.path else fetched("cifar10"))
     return Source(
         train=lambda: _read(path, version, TRAIN),

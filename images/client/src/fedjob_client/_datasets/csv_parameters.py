@@ -28,12 +28,12 @@ class CsvParameters(Message):
     """``data.parameters`` of ``csv``."""
 
     label: Column = None
-    """Name of the label's column, or its number from 0; absent: the last one."""
+    """The column to predict, by its name or its position from 0. The default is the last one."""
     features: (
         Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
         | None
     ) = None
-    """Names of the columns to learn from, in order; absent: all others."""
+    """Names of the input columns, in order. The default is all others."""
     user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
@@ -41,12 +41,17 @@ class CsvParameters(Message):
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file with the held-out examples. By default, a fifth of the rows is held out."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    """The character between cells. By default, it is detected."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Line with the names of the columns, from 1; 0 if there is none."""
     decimal: Literal[".", ","] | None = None
+    """The decimal mark. By default, it is detected."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
+    """The file's encoding, unless it is UTF-8, UTF-16 or Windows-1252."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    """The sheet of a workbook. By default, it is the only visible one with content."""
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None

@@ -40,7 +40,12 @@ SPLIT_SEED: Final = 4180
 
 @built_in("csv", CsvParameters, needs_path=True)
 def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
-    """Return the data set ``csv``."""
+    """Read a table of prepared numbers or pixels, without missing values. Nothing is standardised.
+
+    The model takes its features in the order of the first client with a header. Other files are matched by name, for up
+    to 2,000 features; files with other names are matched by position, with a warning. A checkpoint does not store the
+    names, so list them in ``features`` if a job starts from a file.
+    """
     paths = [path_of(config)]
     if settings.test_path is not None:
         paths.append(Path(settings.test_path))

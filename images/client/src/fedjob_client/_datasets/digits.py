@@ -21,7 +21,7 @@ SPLIT_SEED: Final = 1998
 
 @built_in("digits")
 def digits(*_: object) -> Source:
-    """Return the data set ``digits``."""
+    """Load 1,797 handwritten digits of 8 by 8 pixels, which come with fedjob. Of these, 360 are held out."""
 
     def part(rows: slice) -> Split:
         pixels, labels = read_digits()

@@ -16,11 +16,11 @@ class Disclosure(Message):
     """``statistics`` of a site's policy. Unless a data set has ``group``, each of its rows counts as a patient."""
 
     min_rows: Annotated[int, Field(ge=1)] = 10
-    """Fewest patients to train on with which the site takes part."""
+    """The site takes part only if it has at least this many patients to train on."""
     min_cell: Annotated[int, Field(ge=1)] = MIN_CELL
-    """Fewest patients that a value needs to be told."""
+    """A value is named only if at least this many patients have it. Metrics need as many held-out patients."""
     max_parameter_ratio: Annotated[float, Field(gt=0)] = 0.33
-    """With Newton or a formula: most parameters for each patient."""
+    """With Newton or a formula: the largest number of coefficients for each patient."""
     allow_small_groups: bool = False
     """Take part although a class or category has fewer than `min_cell` patients, which a job can then single out."""
     allow_similar_rows: bool = False
@@ -29,11 +29,13 @@ class Disclosure(Message):
     """Projects whose rows, or nearly those, may also serve jobs outside them. That can show patients of a project's
     other sites, so list one only after all of them have agreed."""
     allow_event_times: bool = False
-    """Send sums by the exact time of each event."""
+    """Send sums by the exact time of each event, which can show single patients. Otherwise, a Cox model needs
+    ``strata(.site)`` or ``timeGrid``."""
     allow_site_estimates: bool | None = None
-    """Send an estimate from this site's rows alone; by default, unless the site demands secure aggregation."""
+    """Send an estimate from this site's rows alone. By default, the site does so unless it requires secure aggregation.
+    An explicit ``false`` also refuses the terms ``.site`` and ``(1 | .site)``."""
     allow_quantiles: bool = True
-    """Count the values below thresholds that the server chooses."""
+    """Count the values below thresholds that the server chooses. Quartiles and boosted trees need this."""
 
 
 OWN_CLIENT: Final = Disclosure(min_rows=1, max_parameter_ratio=1e9, allow_small_groups=True)

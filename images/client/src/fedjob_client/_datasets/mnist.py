@@ -29,7 +29,7 @@ MAX_BYTES: Final = 2 << 30
 
 @built_in("mnist")
 def mnist(config: DataConfig, *_: object) -> Source:
-    """Return the data set ``mnist``."""
+    """Read MNIST from a folder with the IDX files under their published names, plain or as ``.gz``."""
     folder = Path(config.path) if config.path else fetched("mnist")
     # The files of the 10,000 held-out examples are called t10k.
     images = {part: _find(folder, f"{part}-images", "idx3") for part in ("train", "t10k")}

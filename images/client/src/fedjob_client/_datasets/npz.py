@@ -29,13 +29,18 @@ class NpzParameters(Message):
     """``data.parameters`` of ``npz``."""
 
     classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
+    """Number of classes. The default is the largest label plus 1, so set it if clients have separate files."""
     user: str | None = Field(default=None, min_length=1, max_length=200)
     """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
 
 
 @built_in("npz", NpzParameters, needs_path=True)
 def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
-    """Return the data set ``npz``."""
+    """Read the NumPy arrays ``x_train`` and ``y_train`` for training, and ``x_test`` and ``y_test`` for evaluation.
+
+    The first axis counts the examples, and values are not scaled. Integers in ``y`` are classes from 0, and floats are
+    values to predict.
+    """
     path = path_of(config)
     if not path.is_file():
         raise DataError(f"{path}: there is no such file")

@@ -39,8 +39,11 @@ class SyntheticParameters(Message):
     """``data.parameters`` of all synthetic data sets."""
 
     num_samples: Samples = 1000
+    """Number of training examples."""
     num_test_samples: Samples = 1000
+    """Number of held-out examples."""
     features: int = Field(default=1, ge=1, le=100_000)
+    """Number of features of each example."""
 
     @property
     def generated_bytes(self) -> int:
@@ -70,13 +73,13 @@ class LogisticDataParameters(SyntheticParameters):
 
 @built_in("synthetic-linear", LinearDataParameters)
 def synthetic_linear(config: DataConfig, settings: LinearDataParameters, seed: int, index: int) -> Source:
-    """Return the data set ``synthetic-linear``."""
+    """Generate examples with y = w (x1 + x2 + …) + b + noise."""
     return _source(config, seed, index, settings, partial(linear_examples, settings), num_classes=None)
 
 
 @built_in("synthetic-logistic", LogisticDataParameters)
 def synthetic_logistic(config: DataConfig, settings: LogisticDataParameters, seed: int, index: int) -> Source:
-    """Return the data set ``synthetic-logistic``."""
+    """Generate examples with P(y = 1) = sigmoid(w (x1 + x2 + …) + b)."""
     return _source(config, seed, index, settings, partial(logistic_examples, settings), num_classes=2)
 
 

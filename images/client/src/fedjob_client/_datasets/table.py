@@ -29,14 +29,14 @@ ClassWeights: TypeAlias = Annotated[
 
 
 class TableParameters(FileFormat):
-    """``data.parameters`` of ``table``."""
+    """A table as it was saved, with categories, missing values and natural units."""
 
     label: Cell | None = None
-    """Name of the column to predict, or its number from 0; absent: the last one, or none with the model ``none``."""
+    """The column to predict, by its name or its position from 0. The default is the last one, if there is a model."""
     positive: Annotated[Cells, Field(min_length=1, max_length=1000)] | None = None
     """The labels, or events, that count as yes; all others count as no."""
     classes: TableClasses = None
-    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    """All labels in order, or their number if they count from 0. The default is those that the sites have."""
     time: Cell | None = None
     """For survival: the column with the time until the event, or until the end of the observation."""
     event: Cell | None = None
@@ -48,14 +48,15 @@ class TableParameters(FileFormat):
     split: Cell | None = None
     """Name of the column that marks each row as train, validation or test, instead of a held-out share."""
     ignore: Cells = ()
+    """Columns to leave out."""
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""
     numeric: Cells = ()
     """Columns with numbers, although they look like identifiers or dates."""
     reference: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cell] = Field(default={}, max_length=2000)
-    """By category: the value that the others are compared with; absent: the first in order."""
+    """The reference level of each listed column. The default is the lowest number, or the first word."""
     missing: Literal["Fill", "Drop"] = "Fill"
-    """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
+    """Fill in missing inputs with the pooled mean or the most frequent value, or drop their rows."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
     """Share of the rows that are held out. With 0, metrics are those of the training rows. With the model ``none``
     the default is 0."""
@@ -64,7 +65,7 @@ class TableParameters(FileFormat):
     class_weights: ClassWeights = None
     """Weight of each class in the training; Balanced makes all classes count the same."""
     recode_inputs: Annotated[dict[Spelt, ColumnRule], Field(max_length=2000)] | None = None
-    """Rules for the rows of a prediction; absent: the job's ``recode``, without those of any group."""
+    """Rules for the rows of a prediction. The default is the job's ``recode``, without those of any client group."""
 
 
 class NotSurveyedError(DataError):

@@ -51,6 +51,7 @@ class CnnParameters(Message):
     kernel_size: int = Field(default=5, ge=1, le=15)
     """Side of their square kernels, in pixels; odd."""
     hidden_size: int = Field(default=512, ge=1, le=65_536)
+    """Width of the hidden layer."""
 
     @field_validator("kernel_size")
     @classmethod
@@ -62,7 +63,11 @@ class CnnParameters(Message):
 
 @built_in("cnn", CnnParameters)
 class Cnn(Network):
-    """The model ``cnn``. Examples are images ``(n, height, width, channels)``."""
+    """The convolutional network of McMahan et al. (arXiv:1602.05629), in float32, with cross-entropy as its loss.
+
+    Two blocks of a convolution, max-pooling and ReLU lead to a hidden layer and a softmax. Examples are images ``(n,
+    height, width, channels)``, from ``digits``, ``mnist``, ``cifar10``, ``npz``, or ``csv`` with ``image``.
+    """
 
     takes_images = True
     block_images: ClassVar[int] = 64

@@ -79,7 +79,10 @@ class PartialLikelihood:
 
 @built_in("cox")
 class CoxRegression(Family):
-    """The model ``cox``."""
+    """Cox regression in float64, for a ``table`` with ``time`` and ``event``.
+
+    It uses Efron's method for ties, and a separate baseline hazard for each client.
+    """
 
     traits = ModelTraits(
         title="Cox regression",

@@ -24,7 +24,7 @@ GRAM_FEATURES_PER_EPOCH: Final = 8
 
 @built_in("linear")
 class LinearRegression(Family):
-    """The model ``linear``."""
+    """Linear regression in float64, with the mean squared error as its loss."""
 
     traits = ModelTraits(
         title="Linear regression",

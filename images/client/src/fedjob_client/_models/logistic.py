@@ -20,7 +20,7 @@ KERNEL_WORK: Final = 500_000_000
 
 @built_in("logistic")
 class LogisticRegression(Glm):
-    """The model ``logistic``."""
+    """Logistic regression for two classes in float32, with cross-entropy as its loss."""
 
     traits = ModelTraits(title="Logistic regression", is_binary=True, ratio="odds ratio", predictor="log odds")
     dtype = np.dtype(np.float32)

@@ -60,7 +60,7 @@ def layer_shapes(weights: Sequence[tuple[int, ...]]) -> Shapes:
 
 @built_in("mlp", MlpParameters)
 class Mlp(Network):
-    """The model ``mlp``."""
+    """A multi-layer perceptron with ReLU in float32, with cross-entropy as its loss."""
 
     first_weights = "w1"
 

@@ -20,7 +20,7 @@ NO_MODEL: Final = "model none: there is nothing to train, evaluate or predict; `
 
 @built_in("none")
 class NoModel(Model):
-    """The model ``none``."""
+    """A placeholder for an analysis of a ``table`` that trains and evaluates nothing."""
 
     traits = ModelTraits(outcome=Outcome.NONE)
     dtype = np.dtype(np.float64)

@@ -21,7 +21,10 @@ capped loss is still so high that the method halves that step."""
 
 @built_in("poisson")
 class PoissonRegression(Glm):
-    """The model ``poisson``."""
+    """Regression of counts with the log link, in float64.
+
+    It is trained on half the deviance, and evaluated by the mean squared error.
+    """
 
     traits = ModelTraits(
         title="Poisson regression",

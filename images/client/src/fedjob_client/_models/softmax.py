@@ -36,7 +36,7 @@ class SoftmaxModel(Model):
 
 @built_in("softmax")
 class SoftmaxRegression(SoftmaxModel):
-    """The model ``softmax``."""
+    """A linear classifier for any number of classes in float32, with cross-entropy as its loss."""
 
     traits = ModelTraits(title="Multinomial logistic regression")
 

@@ -1,7 +1,7 @@
 """The format and the file of a site's audit log, ``audit.jsonl``: a line of JSON for each message that it sends.
 
 A line is on the disk before its message leaves. A federation's agent and the clients of parallel jobs append to one
-file, under a lock. The manual explains the fields in ``docs/consortium/what-leaves.md``.
+file, under a lock. The manual explains the fields in ``docs/reference/audit-log.md``.
 """
 
 import json
@@ -52,20 +52,31 @@ class Entry(BaseModel):
     """A line of the audit log: one try to send a message to the server."""
 
     at: datetime
+    """The time of the attempt."""
     server: str
+    """The receiver."""
     job: Name
+    """The job's name, or ``-`` if there is no job."""
     task: TaskKind
+    """The kind of message. ``other`` is the answer to an unknown request."""
     round: int | None = None
+    """The round that the message belongs to."""
     refused: str | None = None
-    """The rule, if the task was not allowed."""
+    """The rule that refuses the job or the task, as the server is told."""
     sent_bytes: int = 0
-    """Bytes of the update or of the metrics that the server may have received."""
+    """Size of the update, statistics or seed in the message. It is 0 if the message has none of these."""
     privacy: Proof | None = None
-    """The protection of those bytes: a secure sum's parties and their final list (its seal), or the noise's epsilon."""
+    """The protection of those bytes. Secure aggregation gives ``masked``, the number of ``parties``, the ``listed``
+    sites whose signatures were verified, and the ``seal``, a digest of the sum's parties and inputs. Its ``code`` sorts
+    the sites by their code's fingerprint into ``same``, ``other`` and ``unknown``. Differential privacy gives the
+    ``unit``, the job's ``epsilon`` and ``delta`` so far, and the dataset's totals ``site_epsilon`` and
+    ``site_delta``."""
     error: str | None = None
     """Reason and message of a failure, as the server gets them."""
     job_uid: str | None = None
+    """The job's unique id."""
     project: str | None = None
+    """The name of the job's project."""
     researcher: str | None = None
     """Who has signed the request for a project's job. In a refusal, it is the name that the request claims."""
     approved: str | None = None
@@ -75,21 +86,28 @@ class Entry(BaseModel):
     data: str | None = None
     """The job's name for the data set."""
     columns: list[str] | None = None
-    """The columns that the job may use as inputs."""
+    """The columns that the job may use as inputs. A refused job has only those of its ``privacy.columns``. Data without
+    column names, and data that a trainer reads itself, have none."""
     more_columns: int | None = None
-    """Number of further columns, which an earlier line names."""
+    """Number of columns beyond the first 100, which an earlier line names."""
     outcome: str | None = None
+    """The column that the job predicts."""
     model: str | None = None
+    """The job's name for the model."""
     base: str | None = None
     """The pretrained model that the job names, with its revision."""
     analysis: dict[str, Any] | None = None
-    """The job's settings, and what they mean for the site's file. Only the entry of a ``join`` has them."""
+    """Only in ``join``: the job's trainer, parameters and privacy settings, a script's ``args``, and a sentence about a
+    ``study``. An accepted job also has the site's ``file`` and ``baseFolder``, the fingerprints of its ``code``, and in
+    words what it ``sends``. A table has the outcome's ``design``, and in ``namedOnly`` the columns that cannot be
+    inputs."""
     told: dict[str, Any] | None = None
-    """The content of the message, without updates, tables of sums and seeds."""
+    """The content, such as the number of ``examples`` and the metrics. Updates are not copied, and ``...`` stands for
+    summaries, sums and seeds."""
     message_bytes: int | None = None
     """Size of the request's body."""
     digest: str | None = None
-    """Digest of that body."""
+    """The xxh3-128 digest of that body, for comparison with the records of a proxy."""
 
 
 class AuditLog:

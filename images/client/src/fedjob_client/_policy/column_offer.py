@@ -31,11 +31,15 @@ class ColumnOffer(ColumnRule):
     """A column's rule, which stays at the site, and its description, which a federation's coordinator sees."""
 
     missing: Cells = Field(default=(), alias="missingValues")
+    """Further cells that mean a missing value in this column."""
     kind: Literal["Number", "Category", "Date", "Identifier"] | None = None
-    """Default: by the categories or the unit; without them, whatever the file has."""
+    """``Number`` includes yes and no, ``Category`` also reads numeric codes, and ``Identifier`` is for ``cluster()``.
+    By default, the categories or the unit decide, and otherwise the file."""
     unit: _Text | None = None
+    """The unit after any recoding. This key converts nothing."""
     categories: Annotated[tuple[_Text, ...], Field(min_length=1, max_length=MAX_LEVELS)] | None = None
-    """The values after the rule; of numbers, their codes."""
+    """The values after any recoding. For a number, these are its codes, which a job with secure aggregation needs for
+    ``factor()`` and for classes."""
     allow_rare: StrictBool = False
     """Accept values beyond the categories, as long as each has fewer than ``minCell`` rows."""
 

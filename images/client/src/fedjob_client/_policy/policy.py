@@ -71,26 +71,31 @@ _Algorithms = tuple[Annotated[str, AfterValidator(algorithm_name)], ...]
 
 
 class SiteData(BaseModel):
-    """A data set of the site. Other fields are its parameters, which a job cannot change."""
+    """A dataset of the site. Other keys are its parameters, which a job cannot change."""
 
     model_config = ConfigDict(extra="allow", frozen=True)
 
     name: str | None = None
-    """The built-in data set that reads it. Default: by the file's extension."""
+    """The built-in dataset that reads the file, such as ``table``. All sites of a job need the same one, so it is best
+    to state it. By default, the file's extension decides."""
     path: str | None = None
+    """A file or folder relative to the policy, or a URL in an object store. A strict policy may name a database. The
+    parameter ``testPath`` is found in the same way, and otherwise in the current directory."""
 
 
 class StrictData(SiteData):
     """A data set of a strict policy. In any other, ``offer`` may be a parameter of the site's own trainer."""
 
     offer: ColumnOffers = Field(default={})
-    """The only columns that jobs see. Default: all that are not ignored."""
+    """With ``strict``: the only columns that jobs see, as a list of names or with a rule for each name. By default,
+    jobs see all columns that are not in ``ignore``."""
 
 
 class QueryData(StrictData):
     """A table in a database. In any other data set, ``query`` may be a parameter of the site's own trainer."""
 
     query: str
+    """The ``SELECT`` statement that gives the rows, if ``path`` names a database."""
 
 
 def query_of(entry: SiteData) -> str | None:
@@ -99,12 +104,15 @@ def query_of(entry: SiteData) -> str | None:
 
 
 class Limits(Message):
-    """Limits of each job."""
+    """Limits of each job. Synthetic data and initial models are also limited to 128 MiB each, except listed bases."""
 
     max_model_bytes: Annotated[int, BeforeValidator(_bytes), Field(ge=1)] = DEFAULT_MAX_MODEL_BYTES
+    """Largest size of the weights that are sent, and of each answer to a query. It may be written as ``64Mi``."""
     epochs_per_round: Annotated[int, Field(ge=1)] | None = None
+    """Largest ``training.epochs``. By default, there is no limit."""
     steps_per_round: Annotated[int, Field(ge=1)] | None = Field(default=None, exclude_if=is_absent)
-    """Largest ``training.localSteps``. Without it the setting is refused: a few steps may use only a few rows."""
+    """Largest ``training.localSteps``. By default, such jobs are refused, because an update from a few steps may come
+    from a single row, and reveal it."""
     jobs: Annotated[int, Field(ge=1)] | None = None
     """Most jobs that the agent of a federation runs at once."""
     image_size: Annotated[int, Field(ge=1)] = 512
@@ -112,17 +120,19 @@ class Limits(Message):
     max_length: Annotated[int, Field(ge=1)] = 2048
     """Largest ``maxLength`` of a pretrained model, in tokens."""
     lora_rank: Annotated[int, Field(ge=1)] = 128
-    """Largest rank of its adapters."""
+    """Largest rank of a pretrained model's adapters."""
 
 
 class Reported(Message):
     """Limits on the metrics and errors that the client reports."""
 
     metrics: tuple[str, ...] | None = None
-    """Names of the metrics; ``None``: all."""
+    """The only metrics that the server receives. By default, it receives all."""
     errors: Literal["type", "message"] = "type"
+    """Send only the type of an error, or also its message, which can quote the data."""
     local_baseline: StrictBool = Field(default=False, exclude_if=is_absent)
-    """Report how a model trained alone compares. A client without a policy file does; in a masked job, none does."""
+    """Send the metrics of a model trained on this site's data alone. A client without a policy file sends them. Under
+    secure aggregation, no client does."""
 
 
 class Allowance(StrEnum):
@@ -140,8 +150,11 @@ class SecureRule(Message):
     """A site's demand for secure aggregation. All sites that it lists must have the same."""
 
     parties: Mapping[Identifier, Identity] = Field(min_length=MIN_PARTIES, max_length=MAX_PARTIES)
-    """Public keys from ``fedjob-client key`` by a name, including this site's."""
+    """The public key of each site by its name, including this site's. ``fedjob-client key`` prints it."""
     allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+    """Risks that the site accepts. ``ChangingRoster`` allows a sum of any three listed sites, so the server can
+    subtract two totals and learn an update. ``UnequalWeights`` allows weights by the number of examples, so a total can
+    show small values of an update."""
 
     @field_validator("parties")
     @classmethod
@@ -155,23 +168,33 @@ class _FederationRule(Message):
     """A demand for secure aggregation with the sites of a federation, whose keys the site confirms."""
 
     federation: Label
+    """In place of ``parties``: the name of the federation whose sites take part. The site confirms their keys."""
     allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
 
 
 class RecordRule(Message):
-    """The budget of differential privacy for the rows of one data set, across all jobs and servers."""
+    """The budget of differential privacy for the rows of one dataset, across all jobs and servers.
+
+    The policy must set all parameters of that dataset except ``classWeights``. A table needs ``statistics`` and a
+    ``label`` that ``classes``, ``positive`` or ``numeric`` describes. Each other column that jobs may use must be in
+    ``numeric`` or ``categorical``, and ``missing: Drop`` is refused.
+    """
 
     epsilon: Annotated[float, Field(gt=0, le=1e6)]
+    """The largest privacy loss of all jobs together."""
     delta: Annotated[float, Field(ge=1e-30, le=0.1)] = 1e-5
+    """The probability with which epsilon may be exceeded."""
     allow: tuple[Literal[Allowance.EXACT_EVALUATION], ...] = ()
+    """``ExactEvaluation`` lets the site evaluate models, which gives up the protection of the held-out rows."""
 
 
 class Required(Message):
     """Privacy without which the site refuses a job."""
 
     secure_aggregation: SecureRule | None = None
+    """Accept only jobs with secure aggregation among these sites."""
     record_privacy: Mapping[str, RecordRule] = Field(default={})
-    """The rules for the differential privacy of records, by the name of a data set."""
+    """The budget of differential privacy for each dataset, by its name in ``data``."""
     federation_rule: _FederationRule | None = None
     """Set in place of `secure_aggregation` if that names a federation. Such a policy alone accepts no job."""
 
@@ -204,22 +227,29 @@ class SitePolicy(Message):
     """A site's policy, from its file and the client's command line."""
 
     data: Mapping[str, SiteData] = Field(default={})
-    """Data sets that jobs may use, by name."""
+    """The datasets that jobs may use, by the names that jobs use for them. A job cannot name a path."""
     trainers: tuple[str, ...] = ()
-    """``package.module:Class``, a script with all its arguments, or ``builtin:`` and the name of a model."""
+    """The models and code that jobs may run: ``builtin:logistic``, ``package.module:Class``, or a script with exactly
+    its arguments, such as ``train.py --lr 0.1`` or ``torchrun --nproc-per-node 2 train.py``."""
     bases: ListedBases = ()
-    """The pretrained models that built-in trainers may load."""
+    """The pretrained models that jobs may load. ``NAME`` allows any revision, even a commit that a stranger has only
+    proposed. ``NAME@REVISION`` allows one commit, written with all 40 digits. ``{NAME: FOLDER}`` uses the site's own
+    copy, and the job must then state its ``digest``."""
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", "FedNova", "Scaffold")
     """Names as in ``spec.strategy``. The defaults are spelled out, so that an upgrade allows no further analysis."""
     limits: Limits = Limits()
+    """Limits on the size and the work of each job."""
     report: Reported = Reported()
+    """The metrics and errors that the server receives."""
     statistics: Disclosure | None = None
-    """Limits on the statistics of tables; ``None``: none leave the site."""
+    """The disclosure limits for tables; ``{}`` gives the defaults. Without this key, no statistics leave the site."""
     require: Required = Required()
+    """Secure aggregation or differential privacy, without which the site refuses a job."""
     strict: StrictBool = False
-    """Accept formulas, and hold every job to the rules on small groups and similar rows."""
+    """Accept formulas, and hold every job to the rules on small groups and similar rows. In a file with ``approval``,
+    the default is true."""
     approval: ApprovalMode | None = None
-    """In a federation: who approves a job. Default: a person."""
+    """In a federation: ``Ask``, the default, lets a person approve each job. ``Policy`` leaves that to the policy."""
     code: Literal["Never", "Ask"] = "Never"
     """In a federation: whether jobs may bring code, which a person has to approve."""
 
@@ -249,7 +279,8 @@ class SiteFile(SitePolicy):
     """A policy from a file."""
 
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton")
-    """The default has those that ran before policies had this field, so an old file allows nothing new."""
+    """The algorithms that jobs may use, as in ``spec.strategy.name``. ``FedAvg`` stands for every strategy that takes
+    plain updates. With ``strict``, the default also has ``Study``. An upgrade never adds to the default."""
 
     is_complete: ClassVar[bool] = True
 

@@ -48,7 +48,9 @@ class Paper(Report):
     derived: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
     """The definition of each derived column."""
     labels: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
+    """The study's words for columns and their values."""
     units: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
+    """The study's unit for each column."""
     failure: str | None = Field(default=None, exclude_if=is_absent)
     """The reason why a model of a plan could not be fitted."""
     models: "dict[str, Paper] | None" = Field(default=None, exclude_if=is_absent)

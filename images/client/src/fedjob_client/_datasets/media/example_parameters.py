@@ -18,7 +18,7 @@ class ExampleParameters(FileFormat):
     """``data.parameters`` of pictures and texts."""
 
     label: ColumnName = None
-    """Name of the column with the class."""
+    """The column with the class. A table of images defaults to a name such as ``label``, or its only other column."""
     group: ColumnName = None
     """Name of the column with the patient, whose examples are all trained on or all held out."""
     split: ColumnName = None
@@ -26,7 +26,8 @@ class ExampleParameters(FileFormat):
     user: ColumnName = None
     """Name of the column with each example's user, for the partition ByUser."""
     classes: TableClasses = None
-    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    """All labels in order, or their number if they count from 0. The default is those that the sites have, but secure
+    aggregation and differential privacy require this parameter."""
     ignore: Cells = ()
     """Columns that only `group`, `split` and `user` may name."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2

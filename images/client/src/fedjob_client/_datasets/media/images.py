@@ -17,16 +17,16 @@ from fedjob_protocol.wire import Number
 
 
 class ImagesParameters(ExampleParameters):
-    """``data.parameters`` of ``images``."""
+    """Image files: a folder with a subfolder for each class, or a table of files and labels."""
 
     file: ColumnName = None
-    """In a table: name of the column with each picture's path; absent: the one that has such paths."""
+    """In a table: the column with each image's path. The default is the one that has such paths."""
     group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
-    """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
+    """A regular expression that finds the patient in an image's path, as its first group or its whole match."""
     max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = MAX_PIXELS
-    """Most pixels of a picture."""
+    """An image with more pixels fails the job."""
     window: tuple[Number, Number] | None = None
-    """The stored values that become black and white in a grey picture with more than 8 bits."""
+    """The stored values that become black and white in a grey image with more than 8 bits."""
 
 
 @built_in("images", ImagesParameters, needs_path=True)

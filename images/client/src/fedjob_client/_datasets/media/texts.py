@@ -15,18 +15,25 @@ from fedjob_protocol.declaration import built_in
 
 
 class TextsParameters(ExampleParameters):
-    """``data.parameters`` of ``texts``. If none of them names the content, its columns are found by usual names."""
+    """Chats, prompts with answers, or plain texts, in a JSONL file or a table.
+
+    If no parameter names the content, the first of these forms that the file has is read. With a ``label``, only plain
+    texts are.
+    """
 
     text: ColumnName = None
-    """Name of the column with plain texts."""
+    """The column with plain texts. The default is ``text``, ``sentence`` or ``content``."""
     prompt: ColumnName = None
-    """With `answer`: name of the column that a language model is given."""
+    """The column that a language model is given. The default is ``prompt``, ``question``, ``instruction`` or ``input``.
+    A column ``input`` or ``context`` is appended to a ``question`` or an ``instruction``."""
     answer: ColumnName = None
-    """Name of the column that it learns to write."""
+    """The column that it learns to write. The default is the usual partner of the prompt's name: ``answer``,
+    ``completion``, ``response`` or ``output``."""
     messages: ColumnName = None
-    """Name of the column with chats: lists of objects with ``role`` and ``content``."""
+    """The column with chats: lists of objects with ``role`` and ``content``, or ``from`` and ``value``. The default is
+    ``messages``, ``conversations`` or ``conversation``."""
     max_characters: Annotated[int, Field(ge=1, le=10_000_000)] = 100_000
-    """Most characters of an example."""
+    """An example with more characters fails the job."""
 
 
 @built_in("texts", TextsParameters, needs_path=True)

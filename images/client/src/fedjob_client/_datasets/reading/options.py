@@ -34,22 +34,23 @@ class ColumnRule(Message):
     source: Cell | None = Field(default=None, alias="from")
     """The column's name in the file, if it has another one."""
     missing: Cells = ()
-    """Further cells that mean a gap in this column."""
+    """Further cells that mean a missing value in this column."""
     values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
-    """The new value for each old one; others stay."""
+    """The new value for each old one; others stay. ``""`` is an empty cell. Write ``"y"`` and ``"n"`` in quotes."""
     codes: bool = False
     """Read the codes of an SPSS, Stata or SAS file instead of their labels."""
     below: Literal["Limit", "Half", "Sqrt2", "Zero", "Missing"] | None = None
-    """The value of a cell such as ``<0.5``: the limit, divided by 2 or by its root, 0, or a gap."""
+    """The value of a cell such as ``<0.5``: the limit, half of it, the limit divided by √2, 0, or a missing value."""
     above: Literal["Limit", "Missing"] | None = None
     """The value of a cell such as ``>100``."""
     factor: float = 1
+    """Each value is multiplied by this number. After ``shift``, the result is rounded to 15 digits."""
     shift: float = 0
     """Added after the factor."""
     dates: Literal["DMY", "MDY", "YMD", "Excel", "R", "SAS", "SPSS", "Stata", "Unix"] | None = None
     """The order of day, month and year, or the program whose serial numbers the dates are."""
     last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
-    """The latest year that two digits may mean."""
+    """The latest year that two digits may mean. With 2030, ``48`` is 1948 and ``21`` is 2021."""
 
     @field_validator("factor")
     @classmethod
@@ -63,21 +64,26 @@ class FileFormat(Message):
     """Overrides of the reader's guesses."""
 
     columns: Cells | None = None
-    """Names of all columns, for files without a header."""
+    """Names of all columns, for a file without a header. Together with ``header``, they replace the file's names."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Line with the names of the columns, from 1; 0 if there is none."""
+    """The line with the column names, counted from 1, or 0 if there is none. By default, it is the line with words
+    above numbers, or with names that the job uses; up to 49 shorter lines above it are skipped."""
     subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Filled rows below the names that are no examples, such as units."""
+    """Number of non-empty rows to skip below the header, such as units."""
     footer: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Filled rows at the end that are no examples, such as totals."""
+    """Number of non-empty rows to skip at the end, such as totals."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    """By default, the comma, semicolon, tab or vertical bar that gives the most regular rows."""
     decimal: Literal[".", ","] | None = None
+    """The decimal mark. By default, each column shows its own, or follows the others."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
+    """UTF-8, UTF-16 and Windows-1252 are detected. Name any other encoding, such as ``cp1250``."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    """The sheet of a workbook. By default, it is the only visible one with content."""
     missing_values: Cells | None = None
-    """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+    """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
-    """By the name that the job uses: how a column of this file is read."""
+    """A rule for reading each column, by the name that the job uses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
