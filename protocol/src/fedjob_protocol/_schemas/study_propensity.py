@@ -40,6 +40,16 @@ class CovariateBalance(Answer):
     difference_after: float | None = None
 
 
+class LogOdds(Answer):
+    """The log odds of the propensity in both arms, before weighting."""
+
+    means: tuple[float, float]
+    deviation: float
+    """The pooled standard deviation within the arms, as in Student's t test."""
+    difference: float
+    """The treated mean less the untreated one, in those deviations."""
+
+
 class Propensity(Answer):
     """The model of the treatment, and the checks of its weights."""
 
@@ -47,5 +57,7 @@ class Propensity(Answer):
     arms: tuple[WeightedArm, WeightedArm]
     coefficients: tuple[TreatmentCoefficient, ...]
     balance: tuple[CovariateBalance, ...]
+    log_odds: LogOdds | None = None
+    """``None`` if a term predicts the arm of some rows with certainty, so that their log odds are infinite."""
     has_moved_counts: bool = False
     """True if a site has added a small count of its histogram to a neighbouring interval."""

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+import statsmodels.formula.api as smf
 
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
@@ -184,6 +185,7 @@ def test_the_report_states_the_weights_and_hides_small_counts():
     balance = {each["term"]: each for each in report.balance}
     assert abs(balance["age"]["difference_after"]) < 0.1 < balance["age"]["difference_before"]
     assert balance["rare"].get("treated_before") is None
+    assert report.overlap_summary[0].get("treated") is None
     assert all(each["rows"] == 0 or each["rows"] >= 5 for each in report.overlap)
     assert sum(each["rows"] for each in report.overlap) == len(table)
     assert [each["treated"] for each in report.effective_sizes] == [False, True]
@@ -210,3 +212,20 @@ def test_the_balance_of_a_subset_cannot_be_subtracted_from_table_one():
     assert same["treated_before"] == report.balance[0]["treated_before"]
     assert fewer.get("treated_before") is fewer.get("treated_after") is None
     assert fewer["difference_after"] == 0
+
+
+@pytest.mark.parametrize("is_poor", [False, True])
+def test_sites_that_send_no_histogram_get_the_overlap_of_the_log_odds(strict, is_poor):
+    table = registry()
+    table["marker"] = np.random.default_rng(0).normal(size=len(table)).clip(-1.5, 1.5) + 1.2 * is_poor * table.treat
+    formula = "treat ~ marker + age * stage"
+    odds = smf.logit(formula, table).fit(disp=0).fittedvalues
+    untreated, treated = odds.groupby(table.treat).mean()
+    deviation = np.sqrt(smf.ols("odds ~ treat", table.assign(odds=odds)).fit().scale)
+    report = paper(table, "pressure ~ treat", propensity=formula)
+    (summary,) = report.overlap_summary
+    figures = [summary[name] for name in ("untreated", "treated", "deviation", "difference")]
+    assert figures == np.round([untreated, treated, deviation, (treated - untreated) / deviation], 2).tolist()
+    assert not report.overlap
+    assert "Overlap of the propensity scores" in str(report)
+    assert any("standard deviations apart" in warning for warning in report.warnings) is is_poor

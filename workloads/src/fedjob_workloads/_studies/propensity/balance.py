@@ -87,6 +87,16 @@ class Balance(Task):
                 difference_after=self._difference(after, variances),
             )
 
+    def mean_log_odds(self, memory: Memory) -> Floats:
+        """Return each arm's mean log odds of treatment, once the task is done."""
+        treatment = self.weights.treatment
+        _intercept, *columns = treatment.standardisation.design.columns
+        positions = [self._design.columns.index(column) for column in columns]
+        rows, _, _ = memory["sizes"]
+        sums, _, _ = memory["moments"]
+        coefficients = treatment.estimates.values
+        return np.asarray(coefficients[0] + sums[:, positions] @ coefficients[1:] / rows)
+
     def _difference(self, means: Floats, variances: Floats) -> float | None:
         untreated, treated = means
         _, variance = variances

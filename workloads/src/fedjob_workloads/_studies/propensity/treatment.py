@@ -25,6 +25,7 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.propensity.log_odds import TreatmentFit
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmLikelihood
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
@@ -82,7 +83,7 @@ class TreatmentModel:
     @cached_property
     def _fit(self) -> NewtonFit:
         has_clusters = self.view.formula.cluster is not None
-        return NewtonFit(GlmLikelihood(self.design, self.arms), self.view.rows, is_robust=has_clusters)
+        return TreatmentFit(GlmLikelihood(self.design, self.arms), self.view.rows, is_robust=has_clusters)
 
     def tasks(self) -> Mapping[str, Task]:
         """Return the next task."""

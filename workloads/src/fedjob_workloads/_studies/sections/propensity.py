@@ -15,12 +15,20 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._schemas.study_propensity import CovariateBalance, Propensity, TreatmentCoefficient, WeightedArm
+from fedjob_protocol._schemas.study_propensity import (
+    CovariateBalance,
+    LogOdds,
+    Propensity,
+    TreatmentCoefficient,
+    WeightedArm,
+)
 from fedjob_protocol._schemas.study_result import term_name
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.propensity.balance import BALANCE, IMBALANCED, Balance
+from fedjob_workloads._studies.propensity.log_odds import FAR_APART, VARIANCE, log_odds
 from fedjob_workloads._studies.propensity.overlap import NO_HISTOGRAM, OVERLAP, Overlap
+from fedjob_workloads._studies.propensity.treatment import TREATMENT
 from fedjob_workloads._studies.propensity.weights import PropensityWeights, weights_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
@@ -71,6 +79,7 @@ class PropensitySection(Section):
             arms=(self._arm(0), self._arm(1)),
             coefficients=coefficients,
             balance=self._balance,
+            log_odds=self._log_odds,
             has_moved_counts=bool(self.view.memory(OVERLAP).get("moved")),
         )
         return {"propensity": propensity}
@@ -89,6 +98,9 @@ class PropensitySection(Section):
             yield f"{problem}, so the estimate says nothing about those patients; join rare levels, or use a subset"
         if self._lacks_counterparts:
             problem = f"the weights of an arm stand for less than {LEAST_REPRESENTED:.0%} of the estimand's patients"
+            yield f"the overlap is poor: {problem}; {_NARROW_DOWN}"
+        if self._log_odds and self._log_odds.difference > FAR_APART and self.view.parameters.estimand != "ATO":
+            problem = f"the arms' mean log odds of treatment are more than {FAR_APART} standard deviations apart"
             yield f"the overlap is poor: {problem}; {_NARROW_DOWN}"
         if names := [term_name(each.parts) for each in self._balance if abs(each.difference_after or 0) > IMBALANCED]:
             problem = f"the weighted arms differ by more than {IMBALANCED} standard deviations in {shortened(names, 6)}"
@@ -138,6 +150,15 @@ class PropensitySection(Section):
     def _balance(self) -> tuple[CovariateBalance, ...]:
         assert self._weights is not None
         return tuple(Balance(self._weights).covariates(self.view.memory(BALANCE)))
+
+    @cached_property
+    def _log_odds(self) -> LogOdds | None:
+        assert self._weights is not None
+        if self._weights.treatment.separated_terms:
+            return None
+        sums = self.view.memory(BALANCE)
+        rows, _, _ = sums["sizes"]
+        return log_odds(rows, Balance(self._weights).mean_log_odds(sums), float(self.view.memory(TREATMENT)[VARIANCE]))
 
     def _arm(self, position: int) -> WeightedArm:
         assert self._weights is not None

@@ -77,6 +77,13 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     )
 
 
+def shows_all_means(words: Wording, stored: Propensity, report: Paper) -> bool:
+    """Return whether the table of balance has each arm's mean of every column."""
+    if hides_sizes(stored, report) or (report.is_further and not _has_main_rows(words)):
+        return False
+    return not any(_tells_small_count(each, stored, report.min_cell) for each in stored.balance)
+
+
 def _has_main_rows(words: Wording) -> bool:
     main = next(result for result in words.job_results.final.results or () if isinstance(result, StudyResult))
     own = words.result.flow
