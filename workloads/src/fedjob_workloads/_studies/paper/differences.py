@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import product
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from fedjob_operator._report.document import ArmRow, ArmTable, ArmVariable, Report
+from fedjob_operator._report.document import ArmRow, ArmTable, ArmVariable
 from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.terms import label
@@ -20,6 +20,7 @@ from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._schemas.study_result import TableOne
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, arm_table, has_hidden
+from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
 
 Counts: TypeAlias = Literal["rows", "events", "arms", "events by arm", "exclusions"]
@@ -52,13 +53,65 @@ class _Tally:
 
     counts: Mapping[_Cell, int]
     conditions: tuple[Node, ...] = ()
-    """The conditions of its subset, other than those of the main model."""
+    """The conditions of its subset. Only `_Partitions` includes those of the main model."""
+
+
+class _Partitions:
+    """Compares each shown whole with the sums of its parts, whichever of them comes last.
+
+    The main model can be a part too: 418 rows in all, less its 312 and the 104 of a second cohort, leave 2.
+    """
+
+    def __init__(self, main: _Tally, min_count: int) -> None:
+        self._main = main
+        self._min_count = min_count
+        self.shown = [main]
+
+    def revealing(self, new: _Tally) -> Iterator[Counts]:
+        """Yield the kind of each count with which some parts would nearly add up to a whole."""
+        repeated = {item for old in self.shown if _keys(old) == _keys(new) for item in old.counts.items()}
+        tallies = [new, *self.shown]
+        divisions = [(whole, parts) for whole in tallies for parts in self._divisions(whole, tallies)]
+        for (whole, parts), (cell, count) in product(divisions, new.counts.items() - repeated):
+            if cell not in whole.counts or not (whole is new or new in parts):
+                continue
+            rest = count if whole is new else whole.counts[cell] - count
+            others = [part for part in parts if _keys(part) != _keys(new)]
+            if any(is_small(rest - total, self._min_count) for total in _sums(others, cell) if total):
+                yield cell.kind
+
+    def _divisions(self, whole: _Tally, tallies: list[_Tally]) -> Iterator[list[_Tally]]:
+        """Yield the parts that may divide a whole: by one column, or into the main subset and other cohorts."""
+        columns = _columns(whole.conditions)
+        narrower = [part for part in tallies if _keys(part) - _keys(whole) and columns <= _columns(part.conditions)]
+        parts = [part for part in narrower if _may_be_nested(part, whole)]
+        by_column: dict[str, list[_Tally]] = {}
+        for part in parts:
+            is_subgroup = _keys(part) > _keys(self._main)  # it overlaps the main model, so the two are not added
+            common = _keys(whole) | _keys(self._main) if is_subgroup else _keys(whole)
+            for column in _columns(node for node in part.conditions if node.key not in common):
+                by_column.setdefault(column, []).append(part)
+        yield from by_column.values()
+        yield [part for part in parts if not _keys(part) > _keys(self._main)]
+
+
+def _keys(tally: _Tally) -> frozenset[str]:
+    return frozenset(node.key for node in tally.conditions)
+
+
+def _sums(parts: list[_Tally], cell: _Cell) -> set[int]:
+    """Return every sum of some parts' counts that has at most one part for each subset."""
+    sums = {0}
+    for subset in set(map(_keys, parts)):
+        counts = {part.counts.get(cell, 0) for part in parts if _keys(part) == subset}
+        sums |= {total + count for total, count in product(sums, counts)}
+    return sums
 
 
 class ShownCounts:
     """The counts that a plan's report shows so far."""
 
-    def __init__(self, main: Wording, report: Report) -> None:
+    def __init__(self, main: Wording, report: Paper) -> None:
         self._main = main
         self._report = report
         self._min_count = report.min_cell
@@ -73,16 +126,25 @@ class ShownCounts:
         }
         self._models = [_Tally(levels | _counts(main))]
         self._shown = [*self._models, *(_Tally({_ROWS: rows}) for rows in stages)]
+        subset = tuple(_conditions(main.settings.subset))
+        self._partitions = _Partitions(_Tally(self._models[0].counts, subset), report.min_cell)
+        self._partitions.shown.append(_Tally({_ROWS: flow.eligible}, subset))
+        if not report.is_total_hidden:
+            self._partitions.shown.append(_Tally({_ROWS: flow.offered}))
 
     def add(self, model: Wording) -> frozenset[Counts]:
         """Return the kinds of count that a further model must hide, and remember the others."""
         inherited = {node.key for node in _conditions(self._main.settings.subset)}
-        conditions = tuple(node for node in _conditions(model.settings.subset) if node.key not in inherited)
+        subset = tuple(_conditions(model.settings.subset))
+        conditions = tuple(node for node in subset if node.key not in inherited)
         tally = _Tally(_counts(model), conditions)
         eligible = _Tally({_ROWS: model.result.flow.eligible}, conditions)
         others = [*self._shown, *self._lines_of_table_one(model, tally)]
 
         hidden = set(self._revealing(tally, others))
+        hidden.update(self._partitions.revealing(_Tally(tally.counts, subset)))
+        if any(self._partitions.revealing(_Tally(eligible.counts, subset))):
+            hidden.add("exclusions")
         if conditions or tally.counts != _counts(self._main):
             hidden.update(self._covers(model, conditions))
         if model.result.flow.joins_exclusions or any(self._revealing(eligible, others)):
@@ -94,8 +156,10 @@ class ShownCounts:
         shown = {cell: count for cell, count in tally.counts.items() if cell.kind not in hidden}
         self._models.append(replace(tally, counts=shown))
         self._shown.append(self._models[-1])
+        self._partitions.shown.append(_Tally(shown, subset))
         if "exclusions" not in hidden and eligible.counts[_ROWS] != tally.counts[_ROWS]:
             self._shown.append(eligible)
+            self._partitions.shown.append(_Tally(eligible.counts, subset))
         return frozenset(hidden)
 
     def _revealing(self, tally: _Tally, others: list[_Tally]) -> Iterator[Counts]:

@@ -61,6 +61,8 @@ class Paper(Report):
     """The outcome or event, with its label."""
     time_axis: str = Field(default="", exclude=True)
     is_weighted: bool = Field(default=False, exclude=True)
+    is_total_hidden: bool = Field(default=False, exclude=True)
+    """True if the rows in the files and outside the subset are hidden, although neither count need be small."""
     is_further: bool = Field(default=False, exclude=True)
     """True for a further model of a plan."""
     unshared: dict[str, list[dict[str, Any]]] = Field(default={}, exclude=True)

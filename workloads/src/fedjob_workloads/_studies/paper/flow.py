@@ -32,13 +32,16 @@ def row_flow(flow: Flow, events: int | None, names: Names, min_count: int) -> Ro
     return shown
 
 
-def main_flow(flow: RowFlow, result: StudyResult, min_count: int) -> RowFlow:
-    """Hide the rows outside the main subset if a further model, such as a validation, may lack only a few of them."""
+def hides_total(result: StudyResult, min_count: int) -> bool:
+    """Return whether a further model, such as a validation, may lack only a few of the rows outside the main subset."""
     outside = result.flow.offered - result.flow.eligible
     further = [model.result.flow for model in result.models or () if model.result]
-    if any(is_small(outside - rows, min_count) for each in further for rows in (each.eligible, each.analysed)):
-        return flow.model_copy(update={"offered": None, "outside_subset": None})
-    return flow
+    return any(is_small(outside - rows, min_count) for each in further for rows in (each.eligible, each.analysed))
+
+
+def main_flow(flow: RowFlow, *, is_total_hidden: bool) -> RowFlow:
+    """Return the flow of the main model."""
+    return flow.model_copy(update={"offered": None, "outside_subset": None}) if is_total_hidden else flow
 
 
 def further_flow(flow: RowFlow, hidden: frozenset[Counts]) -> RowFlow:

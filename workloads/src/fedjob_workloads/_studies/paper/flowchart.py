@@ -169,7 +169,10 @@ def _stages(report: Paper, flow: RowFlow) -> Iterator[tuple[str, list[str]]]:
         if flow.joins_exclusions:
             yield stage, [f"Not in the subset, or incomplete: {total(*left_out)}", condition]
             return
-        yield stage, [f"Not in the subset: {total(flow.outside_subset)}", condition]
+        if report.is_total_hidden:
+            yield "Rows in the files: hidden", ["Not in the subset: hidden", condition]
+        else:
+            yield stage, [f"Not in the subset: {total(flow.outside_subset)}", condition]
         stage = f"Eligible: {total(flow.analysed, flow.incomplete)}"
     yield stage, [f"Left out for missing values: {total(flow.incomplete)}", *_by_variable(flow.missing, report.words)]
 
