@@ -30,6 +30,14 @@ LABELS = {
     "active": "Daily activity",
     "wt71": "Weight in 1971",
 }
+LEVELS = {
+    "qsmk": {0: "Continued", 1: "Quit"},
+    "sex": {0: "Men", 1: "Women"},
+    "race": {0: "White", 1: "Black or other"},
+    "education": {1: "Up to 8th grade", 2: "Some high school", 3: "High school", 4: "Some college", 5: "College"},
+    "exercise": {0: "Much", 1: "Moderate", 2: "Little or none"},
+    "active": {0: "Very active", 1: "Moderately active", 2: "Inactive"},
+}
 CONFOUNDERS = (
     "sex + race + age + I(age^2) + factor(education) + smokeintensity + I(smokeintensity^2) + smokeyrs + "
     "I(smokeyrs^2) + factor(exercise) + factor(active) + wt71 + I(wt71^2)"
@@ -37,11 +45,12 @@ CONFOUNDERS = (
 
 
 def plan(confounders):
+    factors = [name for name in LEVELS if name != "active" or "factor(active)" in confounders]
     return {
         "formula": "wt82_71 ~ qsmk",
         "by": "qsmk",
         "describe": [*LABELS][2:],
-        "labels": LABELS | {"qsmk=0": "Continued", "qsmk=1": "Quit", "sex=0": "Men", "sex=1": "Women"},
+        "labels": LABELS | {f"{name}={code}": text for name in factors for code, text in LEVELS[name].items()},
         "units": {"wt82_71": "kg", "wt71": "kg", "age": "years"},
         "models": {
             "weighted": {"propensity": f"qsmk ~ {confounders}"},
@@ -72,6 +81,8 @@ def test_quitting_adds_3_44_kg_by_weighting_and_3_52_kg_by_standardisation(tmp_p
         merged = project.fit(**plan(CONFOUNDERS.replace("factor(active)", "I(active > 0)")))
         print("with two levels of activity:", difference(merged, "weighted"), difference(merged, "standardised"))
         assert not merged.project["is_exception"]
+        assert not merged.models["weighted"].overlap
+        assert 0.5 < merged.models["weighted"].overlap_summary[0]["difference"] < 0.7
 
         with pytest.raises(WaitTimeoutError):
             project.fit(**plan(CONFOUNDERS), exception="the published model", timeout=0.1)

@@ -37,14 +37,14 @@ def column_lines(summary: SiteSummary) -> Iterator[str]:
     """Yield indented lines for the label, the columns, the patients and the warnings of a summary."""
     design = summary.design
     if design.outcome is not Outcome.NONE:
-        yield f"  {summary.label.name} (label): {_column(summary.label, summary.min_cell)}"
+        yield f"  {summary.label.name} (label): {_column(summary.label, summary)}"
         if design.positive is not None:
-            yield f"  {summary.label.name} (as yes or no): {_column(summary.outcome, summary.min_cell)}"
+            yield f"  {summary.label.name} (as yes or no): {_column(summary.outcome, summary)}"
     if summary.label_guess:
         guess = "classes" if design.outcome is Outcome.CLASSES else "numbers"
         yield f"  that its labels seem to be {guess}"
     for column in filter(None, (summary.time, *summary.columns)):
-        yield f"  {column.name}: {_column(column, summary.min_cell)}"
+        yield f"  {column.name}: {_column(column, summary)}"
     yield from _patient_lines(summary)
     yield from (f"  note: {note}" for note in summary.notes)
     yield from (f"  warning: {line}" for line in reader_warnings(summary))
@@ -63,7 +63,7 @@ def _patient_lines(summary: SiteSummary) -> Iterator[str]:
         yield f"  that some small group has up to {summary.patient_rows} rows for each patient"
 
 
-def _column(column: ColumnSummary, min_cell: int) -> str:
+def _column(column: ColumnSummary, summary: SiteSummary) -> str:
     kind = column.kind.lower()
     if column.kind in UNUSABLE:
         return f"only its name and kind ({kind})"
@@ -75,7 +75,7 @@ def _column(column: ColumnSummary, min_cell: int) -> str:
         if column.is_masked:
             facts.append("which count rare values as the usual one")
     if column.has_rare or column.is_masked:
-        facts.append(f"that some values are withheld (fewer than {min_cell} rows)")
+        facts.append(f"that some values are withheld (fewer than {summary.min_cell} rows)")
     if column.leak in (Leak.REPEATS, Leak.SEPARATES):
         facts.append("that it gives the label away")
     if column.title:
@@ -84,5 +84,8 @@ def _column(column: ColumnSummary, min_cell: int) -> str:
         first, last = column.coding
         facts.append(f"that its codes run from {first} to {last}")
     facts += [_FLAGS[Sign(sign)] for sign in column.signs or ()]
-    facts.append(f"{column.missing} missing")
+    if column.missing and summary.design.has_several_samples:  # the summary has one count for both causes
+        facts.append(f"{column.missing} rows not summarised (left out by its models, or empty)")
+    else:
+        facts.append(f"{column.missing} missing")
     return f"{', '.join(facts)} ({kind})"

@@ -30,7 +30,7 @@ def methods(words: Wording, report: Report, passages: Sequence[Passage], further
         *project_methods(report.project, report.min_cell),
         *_rows(words, report),
         _rewording(passages).get("outcome", _outcome(words, report.flow.events if report.flow else None)),
-        *(f"{words.explained(column.alias)} was defined as {column.definition}." for column in words.settings.derived),
+        *_definitions(words),
         *recoding(words.job_results.job),
     ]
     analysis = [*_table_one(words, report), *_analysis(words, report, passages)]
@@ -45,6 +45,12 @@ def model_sentences(words: Wording, report: Report, passages: Sequence[Passage])
     if report.omissions:
         sentences += _limits_of_masks(words)
     return list(filter(None, sentences))
+
+
+def _definitions(words: Wording) -> Iterator[str]:
+    for column in words.settings.derived:
+        if not words.is_self_explaining(column.alias):
+            yield f"{words.explained(column.alias)} was defined as {column.definition}."
 
 
 def _rewording(passages: Sequence[Passage]) -> dict[Subject, str]:

@@ -24,6 +24,7 @@ from fedjob_workloads._studies.paper.exhibits import (
     interval_text,
     table_row,
 )
+from fedjob_workloads._studies.paper.overview_adjustments import adjustment, adjustments_legend
 from fedjob_workloads._studies.paper.overview_excerpts import excerpts
 from fedjob_workloads._studies.paper.passages import stored_records
 from fedjob_workloads._studies.paper.topics.overview import ModelEffect
@@ -53,7 +54,13 @@ def overview(papers: Mapping[str, Paper], words: Mapping[str, Wording]) -> tuple
     estimands = {name: each.settings.estimand for name, each in words.items()}
     populations = {name: _POPULATIONS[estimand] for name, estimand in estimands.items() if estimand != "ATE"}
     layout = _Layout([_as_shown(record) for record in records], papers)
-    return records, [layout.table(), *layout.forests(), *excerpts(papers, populations)]
+    estimated = {record.model or MAIN for record in records if record.measure}
+    adjustments = {
+        f"“{name}”" if name else _MAIN_TITLE: adjustment(each, _exposure(each, words[MAIN]))
+        for name, each in words.items()
+        if name in estimated
+    }
+    return records, [layout.table(adjustments_legend(adjustments)), *layout.forests(), *excerpts(papers, populations)]
 
 
 def _exposure(words: Wording, main: Wording) -> str:
@@ -131,7 +138,7 @@ class _Layout:
         self._has_details = any(_details(record, records) for record in records)
         self._has_events = any(paper.model and paper.model.event for paper in papers.values())
 
-    def table(self) -> TextTable:
+    def table(self, adjustments: str) -> TextTable:
         measure = _shared(self._records, "measure")
         legend = "CI: confidence interval. Each model has its own complete rows, and its own section below."
         rows = list(self._rows())
@@ -145,7 +152,7 @@ class _Layout:
             caption=_caption(self._records),
             columns=(*texts, *counts, f"{_capitalised(measure or 'estimate')} (95 % CI)", "p"),
             rows=tuple(rows),
-            legend=legend,
+            legend=f"{legend} {adjustments}".strip(),
             text_columns=len(texts),
             is_printed=True,
         )

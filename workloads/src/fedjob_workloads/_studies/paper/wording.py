@@ -205,10 +205,17 @@ class Wording:
         """List values of the outcome with the user's labels."""
         return separator.join(self.names.labels.level(self.outcome, self.outcome_values([key], "")) for key in keys)
 
+    def is_self_explaining(self, name: str) -> bool:
+        """Return whether a draft has named an expression in ``by``, which the report calls by that expression."""
+        noun = self.names.noun(name)
+        return name.startswith("by_") and any(
+            (each.alias, each.definition) == (name, noun) for each in self.settings.derived
+        )
+
     def explained(self, name: str) -> str:
         """Return a variable for the Methods, with the name that formulas use, as in "Weight gain (wt82_71, kg)"."""
         noun = self.names.noun(name)
         unit = self.names.unit(name)
-        is_repeated = name.lower() in (noun.lower(), unit.lower())
+        is_repeated = name.lower() in (noun.lower(), unit.lower()) or self.is_self_explaining(name)
         details = ", ".join(filter(None, ("" if is_repeated else name, unit)))
         return f"{noun} ({details})" if details else noun
