@@ -1,5 +1,8 @@
 # Members reach the job "external" (examples/30-external.yaml) at https://federation.example.org.
 # Apply this in the namespace of the job. See docs/consortium/single-job.md.
+# The gateway must support headless Services. Traefik ends a request after 60 s by default; if requests take longer,
+# raise transport.respondingTimeouts.readTimeout of its entry point. Create the certificate's Secret first:
+#   kubectl create secret tls federation-tls --cert server.pem --key server.key
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: federation}

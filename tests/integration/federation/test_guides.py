@@ -18,11 +18,9 @@ from tests.support.runs import environment
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
-SERVE, INVITE, SHOW, STUDY = blocks(ROOT / "docs/consortium/federation.md", "sh")
-(SUBMIT,) = blocks(ROOT / "docs/consortium/federation.md", "sh")
-(CHANGE,) = blocks(ROOT / "docs/consortium/federation.md", "sh")
-JOIN, KEYS, CONFIRM, APPROVE = blocks(ROOT / "docs/consortium/joining.md", "sh")
-POLICY, SERVICE, _ON_KUBERNETES, LEAVE = blocks(ROOT / "docs/consortium/joining.md", "sh")
+SERVE, INVITE, SHOW, STUDY, SUBMIT, CHANGE, _HUB_ON_KUBERNETES = blocks(ROOT / "docs/consortium/federation.md", "sh")
+JOIN, KEYS, CONFIRM, APPROVE, LEAVE, SERVICE, _AGENT_ON_KUBERNETES = blocks(ROOT / "docs/consortium/joining.md", "sh")
+POLICY, _CHECK = blocks(ROOT / "docs/consortium/policy.md", "sh")
 
 
 def shell(script, folder):
@@ -67,7 +65,7 @@ def test_the_guides_lead_to_the_pooled_estimates_without_a_file_by_hand(tmp_path
         for agent in agents:
             agent.wait_until(lambda agent=agent: "is connected" in agent.log(), "the connection")
         code = re.search(r"(\w{4}-){7}\w{4}", shell(KEYS, sites[0]))[0]
-        typed_at(sites, CONFIRM.replace("CODE", code))
+        typed_at(sites, CONFIRM.replace("FINGERPRINT", code))
         catalogue = shell(SHOW, home)
         assert "weight" in catalogue
         assert "patient_id" not in catalogue

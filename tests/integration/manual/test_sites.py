@@ -12,7 +12,6 @@ from tests.support.runs import FEDJOB, environment, fedjob, live_run, manifest, 
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
 
-JOINING = ROOT / "docs/consortium/single-job.md"
 POLICY = ROOT / "docs/consortium/policy.md"
 SERVING = ROOT / "docs/consortium/single-job.md"
 
@@ -34,7 +33,7 @@ def test_a_flare_script_is_converted_as_documented(tmp_path: Path):
 
 @pytest.mark.slow
 def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
-    _, tokens, certificate = blocks(SERVING, "sh")
+    _, _, tokens, certificate = blocks(SERVING, "sh")
     group = {"name": "sites", "external": {"members": ["north-hospital", "lab-7"]}}
     about = {"rounds": 1, "model": {"name": "logistic"}, "data": {"name": "patients"}}
     file = write_manifest(tmp_path, manifest("m", clientGroups=[group], evaluation={"modes": ["Clients"]}, **about))
@@ -56,8 +55,8 @@ def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
 
 
 def test_two_sites_join_as_documented(tmp_path: Path):
-    (join,), (check,), (serve, *_) = (blocks(page, "sh") for page in (JOINING, POLICY, SERVING))
-    (policy,), (job,) = blocks(POLICY, "yaml"), blocks(SERVING, "yaml")
+    (_, check), (serve, join, *_) = blocks(POLICY, "sh"), blocks(SERVING, "sh")
+    (*_, policy), (job,) = blocks(POLICY, "yaml"), blocks(SERVING, "yaml")
     (tmp_path / "job.yaml").write_text(job, encoding="utf-8")
     port, token = str(free_port()), re.findall(r"FEDJOB_REGISTRATION_TOKEN=(\S+)", serve)[0]
     (address,) = re.findall(r"^fedjob run job.yaml --listen (\S+)$", serve, re.MULTILINE)
