@@ -367,10 +367,8 @@ def guide(tmp_path):
 
 def test_the_guide_takes_a_script_to_a_job_and_the_model_back_to_the_script(guide, tmp_path, monkeypatch):
     back = blocks(guide, "python")[3]
-    commands = [line.split("#")[0].split() for line in blocks(guide, "sh")[0].splitlines()]
-    # `fedjob open` serves its page until it is interrupted.
-    typed = [command[1:] for command in commands if command[0] == "fedjob" and command[1] != "open"]
-    assert [command[0] for command in typed] == ["try", "run", "model"]
+    typed = [line.split()[1:] for line in blocks(guide, "sh")[0].splitlines()]
+    assert [command[0] for command in typed] == ["check", "run", "model"]
     stdouts = {}
     for command in typed:
         done = fedjob(*command, cwd=tmp_path)

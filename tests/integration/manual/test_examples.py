@@ -142,15 +142,17 @@ def test_the_manifest_of_the_guide_runs_with_the_trainer_of_the_guide(tmp_path):
 
 def test_the_guide_for_scikit_learn_trains_on_own_files_and_gives_the_model_back(tmp_path):
     guide = ROOT / "docs/training/frameworks.md"
-    trainer, loading = blocks(guide, "python")
-    (tmp_path / "job.yaml").write_text(blocks(guide, "yaml")[0])
+    trainer, loading = [block for block in blocks(guide, "python") if "SGDClassifier" in block]
+    (manifest,) = [block for block in blocks(guide, "yaml") if "client:Linear" in block]
+    (commands,) = [block for block in blocks(guide, "sh") if "wear.npz" in block]
+    (tmp_path / "job.yaml").write_text(manifest)
     (tmp_path / "client.py").write_text(trainer)
     random = np.random.default_rng(1)
     centers = random.normal(size=(3, 4)) * 3
     for name in ("north", "south", "held-out"):
         y = random.integers(0, 3, 200)
         np.savez(tmp_path / f"{name}.npz", x=centers[y] + random.normal(size=(200, 4)), y=y)
-    for command in blocks(guide, "sh")[0].splitlines():
+    for command in commands.splitlines():
         done = fedjob(*command.split()[1:], cwd=tmp_path)
         assert done.returncode == 0, done.stdout + done.stderr
     names = {"np": np, "SGDClassifier": SGDClassifier}
