@@ -1,4 +1,7 @@
-"""Twenty ordinary analyses of the four hospitals in the UCI heart disease data."""
+"""Twenty ordinary analyses of the four hospitals in the UCI heart disease data.
+
+To repeat the manual's numbers, set FEDJOB_TEST_HEART to the data's folder, and run this file with ``pytest -s -m ''``.
+"""
 
 import numpy as np
 import pytest
