@@ -103,8 +103,8 @@ class Partition(Message):
     """Partition of one dataset among the clients: disjoint, and reproducible by `seed`."""
 
     scheme: PartitionScheme
-    """IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt), ByLabel (each client has one
-    label), QuantitySkew (sizes differ) or ByUser (each client has whole users, named by `parameters.user`)."""
+    """IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt), ByLabel (whole classes for
+    each client), QuantitySkew (sizes differ) or ByUser (whole users, named by `parameters.user`)."""
     alpha: Annotated[Number, Field(gt=0, le=1_000_000)] | None = None
     """Concentration of the Dirichlet distribution, more than 0: smaller values make clients differ more. Required for
     Dirichlet and QuantitySkew."""
