@@ -29,7 +29,8 @@ from tests.support.waiting import wait_until
 
 HOME, ALICE = "team-a", "system:serviceaccount:default:alice"
 PAGE = ROOT / "docs/operate/install.md"
-GRANT, INSTALL, DOCTOR, UPGRADE, UNINSTALL = blocks(PAGE, "sh")
+GRANT, INSTALL, DOCTOR, UPGRADE, UNINSTALL = (block for block in blocks(PAGE, "sh") if HOME in block)
+(REFUSAL,) = (block for block in blocks(PAGE, "text") if block.startswith("Error: "))
 NAMESPACED = {"ConfigMap", "Deployment", "NetworkPolicy", "Pod", "PodDisruptionBudget", "Role", "RoleBinding"}
 NAMESPACED |= {"Service", "ServiceAccount", "ServiceMonitor", "PodMonitor", "PrometheusRule"}
 
@@ -222,7 +223,7 @@ def test_every_command_works(installed, tmp_path):
     check("doctor", "", f"ok   rights: you may use all commands in namespace {HOME}")
     check("doctor", "", "No problem was found. Not checked: images, storage, GPUs.")
     check("list", "", "Complete")
-    check("list", "-A", blocks(PAGE, "text")[0].removeprefix("Error: ").strip(), code=1)
+    check("list", "-A", REFUSAL.removeprefix("Error: ").strip(), code=1)
     check("describe", "j", "state:    Complete")
     check("rounds", "j", "accuracy")
     check("verify", "j", "their digests are those in the round log")
