@@ -1182,8 +1182,8 @@ spec:
                         maximum: 10000.0
                         default: 1.0
                       noiseMultiplier:
-                        description: Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` prints
-                          the value that is needed to stay within maxEpsilon.
+                        description: Standard deviation of the noise, as a multiple of clipNorm. `fedjob check` prints the
+                          value that is needed to stay within maxEpsilon.
                         type: number
                         minimum: 0.1
                         maximum: 1000.0

@@ -5,11 +5,14 @@ The pages link to examples, source files and READMEs by relative paths, which wo
 such file or folder becomes a page below ``repository/``, so the site is complete without a clone.
 """
 
+import hashlib
 import json
 import posixpath
 import re
 import shutil
 import subprocess
+import sys
+import tarfile
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -17,6 +20,9 @@ from typing import Final
 ROOT: Final = Path(__file__).resolve().parents[1]
 PREFIX: Final = "repository"
 EXAMPLES: Final = "examples/"
+MERMAID: Final = "@mermaid-js/tiny@12.4.0"
+MERMAID_ARCHIVE: Final = ROOT / ".cache/mermaid/mermaid-js-tiny-12.4.0.tgz"
+MERMAID_SHA256: Final = "3cdf7c097d6c27ff134023e2ee41289663f35382a1b5591295d82df43bcce97b"
 _CODE_OR_LINK: Final = re.compile(r"^(`{3,}).*?^\1$|\]\((?!\w+:|#)([^)\s#]+)(#[^)\s]*)?\)", re.MULTILINE | re.DOTALL)
 _UNSEARCHED: Final = "---\nsearch: {exclude: true}\n---\n"
 
@@ -27,7 +33,8 @@ def main() -> None:
     listed = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")  # noqa: S603 - a fixed command
     target = ROOT / "build/manual"
     shutil.rmtree(target, ignore_errors=True)
-    for name, content in site_files([path for path in listed if (ROOT / path).is_file()]).items():
+    files = site_files([path for path in listed if (ROOT / path).is_file()])
+    for name, content in with_mermaid(files).items():
         (target / name).parent.mkdir(parents=True, exist_ok=True)
         (target / name).write_bytes(content)
     # The builder keeps and clears a folder .cache beside its configuration; ours holds environments.
@@ -57,6 +64,34 @@ def site_files(tracked: list[str]) -> dict[str, bytes]:
         files[locations[path]] = _with_plain_bars(text).encode()
     downloads = [path for path in tracked if path.startswith(EXAMPLES) and not path.endswith(".md")]
     return files | {f"{PREFIX}/files/{path}": (ROOT / path).read_bytes() for path in downloads}
+
+
+def with_mermaid(files: dict[str, bytes]) -> dict[str, bytes]:
+    """Add Mermaid to the pages with diagrams. The theme loads it from the internet unless a page has it already."""
+    if not MERMAID_ARCHIVE.exists() and (npm := shutil.which("npm")):
+        MERMAID_ARCHIVE.parent.mkdir(parents=True, exist_ok=True)
+        subprocess.run([npm, "pack", "--loglevel=error", MERMAID], cwd=MERMAID_ARCHIVE.parent, check=False)  # noqa: S603 - fixed
+    if not MERMAID_ARCHIVE.exists():
+        sys.stderr.write(f"diagrams will need the internet: npm is missing, or could not download {MERMAID}\n")
+        return files
+    added = _mermaid_files()
+    for name, content in files.items():
+        if name.endswith(".md") and b"```mermaid" in content:
+            script = "../" * name.count("/") + "mermaid/mermaid.tiny.js"
+            added[name] = content + f'\n<script src="{script}"></script>\n'.encode()
+    return files | added
+
+
+def _mermaid_files() -> dict[str, bytes]:
+    if hashlib.sha256(MERMAID_ARCHIVE.read_bytes()).hexdigest() != MERMAID_SHA256:
+        raise SystemExit(f"{MERMAID_ARCHIVE} has an unexpected checksum; delete it, and build the site again")
+    files = {}
+    with tarfile.open(MERMAID_ARCHIVE) as archive:
+        for name in ("dist/mermaid.tiny.js", "LICENSE", "THIRD_PARTY_NOTICES"):
+            member = archive.extractfile(f"package/{name}")
+            assert member is not None
+            files[f"mermaid/{posixpath.basename(name)}"] = member.read()
+    return files
 
 
 def _relinked(text: str, folder: str, location: str, locate: Callable[[str], str | None]) -> str:

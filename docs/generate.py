@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Final
 
 from generator.algorithms import algorithms
+from generator.audit_log import audit_log
 from generator.board import board
 from generator.built_in import built_in, regression_names
 from generator.codes import errors, reasons
@@ -19,15 +20,20 @@ from generator.combinations import combinations
 from generator.commands import command_line
 from generator.crd import CRD_NAME, custom_resource_definition
 from generator.federation import federation, federation_definition
+from generator.job_warnings import job_warnings
 from generator.machines import state_machine
 from generator.metrics import metrics
 from generator.openapi import aggregator_api, client_api, hub_api
+from generator.outputs import outputs
+from generator.parameters import data, models
+from generator.policy import policy
 from generator.python_api import python_api
 from generator.reliability import reliability
+from generator.report import report
 from generator.resource import federated_job
 from generator.strategies import strategies
+from generator.study import study
 from generator.trainers import trainers
-from generator.what_leaves import what_leaves
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 
@@ -41,7 +47,6 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "charts/fedjob/files/federations.fedjob.dev.yaml": federation_definition,
         "charts/fedjob/files/board.json": board,
         "docs/concepts/reliability.md": reliability,
-        "docs/consortium/what-leaves.md": what_leaves,
         "docs/reference/state-machine.md": state_machine,
         "docs/reference/aggregator.openapi.json": aggregator_api,
         "docs/reference/algorithms.md": algorithms,
@@ -57,6 +62,14 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "docs/reference/reasons.md": reasons,
         "docs/reference/strategies.md": strategies,
         "docs/reference/trainers.md": trainers,
+        "docs/reference/audit-log.md": audit_log,
+        "docs/reference/data.md": data,
+        "docs/reference/models.md": models,
+        "docs/reference/outputs.md": outputs,
+        "docs/reference/policy.md": policy,
+        "docs/reference/report.md": report,
+        "docs/reference/study.md": study,
+        "docs/reference/warnings.md": job_warnings,
     }
 )
 """The generator of each file, by repository path."""

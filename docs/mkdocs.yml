@@ -99,8 +99,18 @@ nav:
     - Command line: reference/cli.md
     - FederatedJob: reference/federatedjob.md
     - Federation: reference/federation.md
+    - Dataset parameters: reference/data.md
+    - Model parameters: reference/models.md
+    - Study parameters: reference/study.md
     - Strategies: reference/strategies.md
     - Which features combine: reference/combinations.md
+  - Results:
+    - Warnings: reference/warnings.md
+    - Report JSON and CSV: reference/report.md
+  - Sites:
+    - Policy keys: reference/policy.md
+    - Site outputs: reference/outputs.md
+    - Audit log fields: reference/audit-log.md
   - Python:
     - Python API: reference/python.md
     - Trainers: reference/trainers.md

@@ -37,7 +37,7 @@ def algorithms() -> str:
         "[`Algorithm`](#algorithm) decides what the sites compute and send; start with [the guide to "
         "algorithms](../contribute/algorithms.md). A [`MeanStrategy`](#meanstrategy) or a "
         "[`RobustStrategy`](#robuststrategy) only changes how the usual model updates are combined; see [Writing a "
-        "strategy](../training/strategies.md#writing-a-strategy). The [glossary](../concepts/rounds.md#glossary) explains the terms.",
+        "strategy](../training/strategies.md). The [glossary](../concepts/rounds.md#glossary) explains the terms.",
         "A *step* is the algorithm's work in one round. A `Channel` describes one value that every site sends in a "
         "step, and how the sites' values are combined: it is a [`Mean`](#mean), a [`Sum`](#sum) or an "
         f"[`Each`](#each). The channel for the change of the model is usually named `{interface.UPDATE}`, which is the "

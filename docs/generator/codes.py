@@ -1,54 +1,9 @@
 """Pages with the fixed lists of reasons and error codes."""
 
-from typing import Final
-
 from fedjob_protocol._codes.errors import PROBLEM_MEDIA_TYPE, ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from generator.markdown import code, page, table
 from generator.members import member_docs
-
-WARNINGS: Final = {
-    "SiteConfounds": (
-        "A coefficient of a regression changes when each site gets its own intercept. To [adjust for the "
-        "site](../studies/regression.md#site-effects-and-mixed-models), add the term `.site` to a formula."
-    ),
-    "NoEstimate": ("A term of a regression has no estimate, for example because its column is constant or collinear."),
-    "DoubtfulFit": (
-        "A regression has converged, but its estimates or intervals are unreliable, for example because the outcome "
-        "varies more than the model assumes."
-    ),
-    "Study": (
-        "A study with a [formula](../studies/formulas.md) has a warning about its data or results. `fedjob report` "
-        "shows all such warnings."
-    ),
-    "SiteMissing": (
-        "A round lacks a site of the federation. To wait for more sites, raise `minClients` and "
-        "`roundPolicy.minReports`."
-    ),
-    "UpdateNotDelivered": (
-        "A round lacks a client's update, because [a download or upload "
-        "failed](../operate/troubleshooting.md#an-upload-or-download-fails)."
-    ),
-    "EvaluationNotDelivered": ("An evaluation is incomplete, because a download or upload failed."),
-    "BudgetRestarted": (
-        "The budget of differential privacy does not cover the model in `model.initFrom`. If that model was trained "
-        "on the same data, add its epsilon and delta to this job's."
-    ),
-    "SealedUpdateNotKept": (
-        "The job uses secure aggregation, but its clients have no [volumes for their "
-        "state](../operate/storage.md#volumes-for-the-state-of-clients). If a pod is replaced while a sum is being "
-        "completed, the job can fail with `SealBroken`."
-    ),
-    "VolumeTooSmall": (
-        "The aggregator's volume is too small for the checkpoints that it keeps. See [Sizing the "
-        "volume](../operate/storage.md#sizing-the-volume)."
-    ),
-    "TensorsMissing": (
-        "Training changes tensors that the job's model lacks, because version 0.1 created that model. To share them, "
-        "start a new job from this model with `model.initFrom`."
-    ),
-}
-"""The reasons of warnings that the guide to training does not explain."""
 
 
 def reasons() -> str:
@@ -58,8 +13,8 @@ def reasons() -> str:
         "Reasons",
         "A reason is one word, such as `QuorumLost`, that says why a job is in its current phase, or why a client "
         "failed in a round. You find reasons in `status.reason`, in the job's conditions, and in the aggregator's "
-        "round log. This page lists all of them, with what to do about each, and then the [warnings](#warnings) about "
-        "a job's result. The [glossary](../concepts/rounds.md#glossary) explains the terms.",
+        "round log. This page lists all of them, with what to do about each. [Warnings](warnings.md) about "
+        "a job's result have their own page. The [glossary](../concepts/rounds.md#glossary) explains the terms.",
         "Start with `fedjob describe NAME`, which shows the reason and the next step for your job. `NAME` is the name "
         "of a job on a cluster, or the folder of a run on your machine. "
         "[Troubleshooting](../operate/troubleshooting.md) is sorted by symptom instead.",
@@ -68,12 +23,6 @@ def reasons() -> str:
         "gone. To change a job's container images or pod templates, stop the job first. Names such as `template` and "
         "`minReports` are [fields of the manifest](federatedjob.md).",
         table(("reason", "meaning", "what to do"), rows),
-        "## Warnings",
-        "A warning does not stop a job, but says that the result may not be what you intended. Each entry of "
-        "`status.warnings` has a `reason` and a `message` with the details. [Warnings and "
-        "errors](../training/jobs.md#warnings-and-errors) explains the warnings about training, evaluation and state. These are the "
-        "others:",
-        table(("warning", "meaning"), [(code(name), meaning) for name, meaning in WARNINGS.items()]),
     )
 
 

@@ -77,7 +77,7 @@ def combinations() -> str:
         "class or the optimizer of your own trainer, so the clients check these two themselves.",
         "Guides explain [the strategies](../training/strategies.md), [secure "
         "aggregation](../consortium/secure-aggregation.md), [how a site requires "
-        "it](../consortium/policy.md#requiring-privacy-protections), and [differential privacy](../consortium/differential-privacy.md) for "
+        "it](../consortium/policy.md), and [differential privacy](../consortium/differential-privacy.md) for "
         "records and for clients. A *host* is a pod or process that [runs many clients](../training/simulation.md), "
         "and a *member* is a client that [a site starts itself](../consortium/single-job.md). Names in code font are "
         "mostly [fields of the manifest](federatedjob.md).",

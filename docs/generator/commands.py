@@ -23,7 +23,7 @@ PROGRAMS = (
     (
         "[`fedjob-client`](#fedjob-client)",
         "Takes part in jobs with the data of a site, such as a hospital.",
-        "[Joining a federation](../consortium/joining.md), [Joining a single job](../consortium/single-job.md#joining-a-single-job)",
+        "[Joining a federation](../consortium/joining.md), [Joining a single job](../consortium/single-job.md)",
     ),
     (
         "[`fedjob-aggregator`](#fedjob-aggregator)",
@@ -42,8 +42,8 @@ def command_line() -> str:
     blocks = [block for name, text in texts.items() for block in (f"## {name}", fence("text", text))]
     return page(
         "Command line",
-        "This page shows the output of `--help` for every command. The [glossary](../concepts/rounds.md#glossary) explains "
-        "the terms.",
+        "This page shows the output of `--help` for every command. The [glossary](../concepts/rounds.md#glossary) "
+        "explains the terms.",
         table(("program", "purpose", "guides"), PROGRAMS),
         "In the commands of `fedjob`, `FILE` is usually a [manifest](federatedjob.md), the YAML file that describes a "
         "job. `TARGET` is the folder of a run on this machine, such as `runs/digits`. If there is no such folder, or "

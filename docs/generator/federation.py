@@ -76,11 +76,11 @@ def federation() -> str:
         FEDERATION_KIND,
         "A federation is a standing group of sites that join once and take part in many jobs. The Kubernetes resource "
         "`Federation` runs its *hub*, the server that all sites connect to. This page lists the fields of that "
-        "resource; [A federation on Kubernetes](../consortium/federation.md#a-federation-on-kubernetes) shows how to use it. The "
+        "resource; [A federation on Kubernetes](../consortium/federation.md) shows how to use it. The "
         "[glossary](../concepts/rounds.md#glossary) explains the terms.",
         f"The manifest begins with `apiVersion: {API_VERSION}` and `kind: {FEDERATION_KIND}`. You may change all "
         "fields except `storage`. A change of `members` or `service` leaves the hub running; any other change "
-        "replaces the hub's pod. A dash in the column *default* means that the field is not set.",
+        "replaces the hub's pod.",
         *reference.sections("spec", "FederationSpec"),
         "The operator writes all fields below `status`.",
         *reference.sections("status", "FederationStatus"),

@@ -28,6 +28,17 @@ def code(text: str) -> str:
     return f"`{text}`"
 
 
+def codes(names: Iterable[str]) -> str:
+    """Render names as inline code, with commas between them."""
+    return ", ".join(map(code, names))
+
+
+def anchor(heading: str) -> str:
+    """Return the anchor that GitHub and the site make of a heading."""
+    dashed = heading.lower().replace(" ", "-")
+    return "".join(character for character in dashed if character.isalnum() or character in "-_")
+
+
 def _row(cells: Sequence[str]) -> str:
     return "| " + " | ".join(_cell(cell) for cell in cells) + " |"
 

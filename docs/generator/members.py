@@ -27,3 +27,8 @@ def member_docs(enumeration: type[Enum]) -> dict[str, str]:
 def plain(docstring: str) -> str:
     """Render a docstring as one line of Markdown: double backquotes become single ones."""
     return " ".join(docstring.split()).replace("``", "`")
+
+
+def paragraphs(docstring: str) -> str:
+    """Render a docstring as Markdown, with one line for each paragraph."""
+    return "\n\n".join(map(plain, docstring.split("\n\n")))

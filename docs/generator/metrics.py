@@ -32,7 +32,7 @@ def metrics() -> str:
         "Metrics",
         "This page lists the Prometheus metrics of the operator, the aggregators and the clients. [Monitoring and "
         "alerts](../operate/monitoring.md) shows how to collect them. For the metrics of a model, such as its "
-        "accuracy, see [Evaluation](../training/jobs.md#evaluation-and-early-stopping).",
+        "accuracy, see [Evaluation](../training/jobs.md).",
         "On a cluster, every pod serves its metrics at `:9090/metrics`. Elsewhere, set `--metrics-port`. No token is "
         "required. On Linux, there are also the standard metrics of a process, such as "
         "`process_resident_memory_bytes`.",

@@ -1,7 +1,7 @@
 """The reference of the resource: every field with its type, default and bounds, from the schema of its models."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
@@ -18,7 +18,7 @@ from fedjob_operator._api.types import (
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN
-from generator.markdown import code, page, table
+from generator.markdown import anchor, code, codes, page, table
 
 Schema: TypeAlias = Mapping[str, Any]
 
@@ -68,16 +68,10 @@ class Reference:
                 place = below + ("[]" if "items" in shape else "")
                 self.seen.setdefault(target, place)
                 nested.append((place, target))
-            rows.append(
-                (
-                    code(field_name),
-                    self._type(shape, below),
-                    _default(raw, is_required=field_name in required, is_object=is_object),
-                    _bounds(shape),
-                    _text(raw.get("description") or self._description(target)),
-                )
-            )
-        yield table(("field", "type", "default", "bounds", "meaning"), rows)
+            default = _default(raw, is_required=field_name in required, is_object=is_object)
+            value = "; ".join(filter(None, (self._type(shape, below), _bounds(shape), default)))
+            rows.append((code(field_name), value, _text(raw.get("description") or self._description(target))))
+        yield table(("field", "value", "meaning"), rows)
         for below, target in nested:
             if self.seen[target] == below:
                 yield from self.sections(below, target)
@@ -92,7 +86,7 @@ class Reference:
         if "enum" in definition:
             return " or ".join(code(value) for value in definition["enum"])
         where = self.seen.get(name, path)
-        return f"[object](#{_anchor(where)})"
+        return f"[object](#{anchor(where)})"
 
     def _description(self, target: str | None) -> str:
         return self.definitions[target]["description"] if target else ""
@@ -110,21 +104,17 @@ def federated_job() -> str:
         "[glossary](../concepts/rounds.md#glossary) explains the terms.",
         f"A manifest begins with `apiVersion: {API_VERSION}` and `kind: {KIND}`, and has your settings below `spec`. "
         "Unknown fields of `spec` are refused. Durations are whole seconds. *Immutable* means that you cannot change "
-        "the field once the job exists. A dash in the column *default* means that the field is not set; the last "
+        "the field once the job exists. An optional field without a default is not set; the last "
         "column explains the effect.",
-        f"The built-in [models](../training/jobs.md#built-in-models) are {_names(MODELS)}. The built-in "
-        f"[datasets](../training/data.md) are {_names(DATA_SETS)}. With your own trainer, you can use any other name. "
+        f"The built-in [models](models.md) are {codes(MODELS)}. The built-in "
+        f"[datasets](data.md) are {codes(DATA_SETS)}. With your own trainer, you can use any other name. "
         "Fields for pods and volumes only apply on Kubernetes: `fedjob run` prints which fields it ignores, and "
         "refuses unsupported ones.",
         *reference.sections("spec", "FederatedJobSpec"),
         "The remaining fields, below `status`, are written by the operator; you only read them. [Reasons](reasons.md) "
-        "explains the values of `status.reason` and `status.warnings`.",
+        "explains `status.reason`, and [Warnings](warnings.md) explains `status.warnings`.",
         *reference.sections("status", "FederatedJobStatus"),
     )
-
-
-def _names(names: Iterable[str]) -> str:
-    return ", ".join(code(name) for name in sorted(names))
 
 
 def _without_null(raw: Schema) -> Schema:
@@ -152,11 +142,9 @@ def _default(raw: Schema, *, is_required: bool, is_object: bool) -> str:
     if is_required:
         return "**required**"
     value = raw.get("default", {} if "default" not in raw else None)
-    if value is None:
-        return "-"
-    if is_object and value != []:
-        return "see its fields"
-    return code(json.dumps(value) if not isinstance(value, str) else value or '""')
+    if value is None or (is_object and value != []):
+        return ""
+    return "default " + code(json.dumps(value) if not isinstance(value, str) else value or '""')
 
 
 def _bounds(shape: Schema) -> str:
@@ -182,11 +170,6 @@ def _number(shape: Schema, key: str) -> str:
     if key not in shape:
         return ""
     return "2^53 - 1" if shape[key] == MAX_SAFE_INTEGER else f"{shape[key]:,}"
-
-
-def _anchor(path: str) -> str:
-    """Return a heading's Markdown anchor: lower case, with only letters, digits and dashes."""
-    return "".join(character for character in path.lower() if character.isalnum() or character in "-_")
 
 
 def _text(description: str) -> str:

@@ -35,7 +35,7 @@ def strategies() -> str:
         "## Parameters",
         table(("parameter", "must be", "meaning"), [ranges[each] for each in sorted(ranges)]),
         "## Other strategies",
-        "To use [your own strategy](../training/strategies.md#writing-a-strategy), name its class as `module:Class`, or by an entry "
+        "To use [your own strategy](../training/strategies.md), name its class as `module:Class`, or by an entry "
         f"point in the group `{ENTRY_POINTS}`. [An example](../../examples/12-own-strategy/README.md) shows a complete "
         "job. Not all strategies can be [combined with all features](combinations.md).",
     )

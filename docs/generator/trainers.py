@@ -55,13 +55,12 @@ def trainers() -> str:
         "A trainer is the code that creates, trains and evaluates the model in a client. This page lists the classes "
         "that you use to write your own trainer. Subclass [`TorchTrainer`](#torchtrainer) for "
         "[PyTorch](../training/pytorch.md) or [`SklearnTrainer`](#sklearntrainer) for "
-        "[scikit-learn](../training/frameworks.md#scikit-learn). For any other library, implement "
-        "[`Trainer`](#trainer), as [the "
+        "[scikit-learn](../training/frameworks.md). For any other library, implement [`Trainer`](#trainer), as [the "
         "guide to the trainer interface](../training/trainer.md) shows. The remaining classes are the arguments and "
         "results of a trainer's methods.",
         "In the signatures, `Params` is a dictionary from tensor names to NumPy arrays of float32 or float64, and "
-        "`Metrics` is a dictionary from names to numbers. A *host* is a process that [runs many clients in "
-        "turn](../training/simulation.md), and *held-out* examples are used only for evaluation. The "
+        "`Metrics` is a dictionary from names to numbers. A *worker*, or *host* in the code, is a process that [runs "
+        "many clients in turn](../training/simulation.md), and *held-out* examples are used only for evaluation. The "
         "[glossary](../concepts/rounds.md#glossary) explains the other terms.",
         *blocks,
         "## Scripts",

@@ -123,6 +123,7 @@ class CnnParameters(Message):
     kernel_size: int = Field(default=5, ge=1, le=15)
     """Side of their square kernels, in pixels; odd."""
     hidden_size: int = Field(default=512, ge=1, le=65_536)
+    """Width of the hidden layer."""
 
     @field_validator("kernel_size")
     @classmethod
@@ -143,7 +144,8 @@ class LoraParameters(Message):
     alpha: Annotated[Number, Field(gt=0, le=1e4)] = 16.0
     """An adapter's output is multiplied by alpha / rank."""
     targets: Annotated[tuple[LayerName, ...], Field(min_length=1, max_length=64)] | None = None
-    """Ends of the names of the layers that get adapters, such as ``q_proj``. Default: all that can."""
+    """Endings of the names of the layers that get adapters, such as ``q_proj``. The default is all plain linear and
+    convolutional layers, except ``out_proj`` and ``dt_proj`` in Mamba."""
     base_type: Precision | None = Field(default=None, exclude_if=is_absent)
     """Keep the frozen base in BFloat16 or Float16, which halves its memory. Default: float32."""
 
@@ -152,20 +154,20 @@ class PretrainedParameters(Message):
     """``model.parameters`` of every pretrained model."""
 
     base: Annotated[str, Field(min_length=1, max_length=1024)]
-    """Name of a model on the hub, or its folder."""
+    """Name of a model on the model hub, or a folder as ``save_pretrained`` writes it."""
     revision: Annotated[str, Field(pattern=r"^[0-9a-f]{40}$")] | None = None
     """Commit of the base on the hub. Default: the newest."""
     digest: Sha256Digest | None = None
     """The digest of the base's weights, configuration and processor. Each client verifies it."""
     lora: LoraParameters | None = None
-    """Train adapters and the head, and leave the base frozen. Default: train all weights."""
+    """Train adapters and the head, and freeze the base; ``{}`` gives the defaults. Otherwise, all weights train."""
 
 
 class ImageModelParameters(PretrainedParameters):
     """``model.parameters`` of ``image-classifier``."""
 
     image_size: Annotated[int, Whole(8, 2048)] | None = None
-    """Height and width in pixels that pictures are scaled to. Default: those of the base."""
+    """Height and width in pixels that images are scaled to. The default is the base's; ViT accepts no other."""
 
 
 class TextModelParameters(PretrainedParameters):
@@ -193,7 +195,8 @@ class TextClassifierParameters(TextModelParameters):
     """``model.parameters`` of ``text-classifier``."""
 
     frozen_embeddings: StrictBool | None = None
-    """Neither train nor send the embeddings of the tokens, a large part of a small base. Default false."""
+    """Neither train nor send the token embeddings, whose update shows which tokens occur in a site's texts. The default
+    is false, but ``fedjob init`` sets it unless you use ``--lora``."""
 
 
 Column: TypeAlias = Annotated[
@@ -213,12 +216,12 @@ class CsvParameters(Message):
     """``data.parameters`` of ``csv``."""
 
     label: Column = None
-    """Name of the label's column, or its number from 0; absent: the last one."""
+    """The column to predict, by its name or its position from 0. The default is the last one."""
     features: (
         Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
         | None
     ) = None
-    """Names of the columns to learn from, in order; absent: all others."""
+    """Names of the input columns, in order. The default is all others."""
     user: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
@@ -226,12 +229,17 @@ class CsvParameters(Message):
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file with the held-out examples. By default, a fifth of the rows is held out."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    """The character between cells. By default, it is detected."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Line with the names of the columns, from 1; 0 if there is none."""
     decimal: Literal[".", ","] | None = None
+    """The decimal mark. By default, it is detected."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
+    """The file's encoding, unless it is UTF-8, UTF-16 or Windows-1252."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    """The sheet of a workbook. By default, it is the only visible one with content."""
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None
@@ -251,22 +259,23 @@ class ColumnRule(Message):
     source: Cell | None = Field(default=None, alias="from")
     """The column's name in the file, if it has another one."""
     missing: Cells = ()
-    """Further cells that mean a gap in this column."""
+    """Further cells that mean a missing value in this column."""
     values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
-    """The new value for each old one; others stay."""
+    """The new value for each old one; others stay. ``""`` is an empty cell. Write ``"y"`` and ``"n"`` in quotes."""
     codes: bool = False
     """Read the codes of an SPSS, Stata or SAS file instead of their labels."""
     below: Literal["Limit", "Half", "Sqrt2", "Zero", "Missing"] | None = None
-    """The value of a cell such as ``<0.5``: the limit, divided by 2 or by its root, 0, or a gap."""
+    """The value of a cell such as ``<0.5``: the limit, half of it, the limit divided by √2, 0, or a missing value."""
     above: Literal["Limit", "Missing"] | None = None
     """The value of a cell such as ``>100``."""
     factor: float = 1
+    """Each value is multiplied by this number. After ``shift``, the result is rounded to 15 digits."""
     shift: float = 0
     """Added after the factor."""
     dates: Literal["DMY", "MDY", "YMD", "Excel", "R", "SAS", "SPSS", "Stata", "Unix"] | None = None
     """The order of day, month and year, or the program whose serial numbers the dates are."""
     last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
-    """The latest year that two digits may mean."""
+    """The latest year that two digits may mean. With 2030, ``48`` is 1948 and ``21`` is 2021."""
 
     @field_validator("factor")
     @classmethod
@@ -280,21 +289,26 @@ class FileFormat(Message):
     """Overrides of the reader's guesses."""
 
     columns: Cells | None = None
-    """Names of all columns, for files without a header."""
+    """Names of all columns, for a file without a header. Together with ``header``, they replace the file's names."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Line with the names of the columns, from 1; 0 if there is none."""
+    """The line with the column names, counted from 1, or 0 if there is none. By default, it is the line with words
+    above numbers, or with names that the job uses; up to 49 shorter lines above it are skipped."""
     subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Filled rows below the names that are no examples, such as units."""
+    """Number of non-empty rows to skip below the header, such as units."""
     footer: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Filled rows at the end that are no examples, such as totals."""
+    """Number of non-empty rows to skip at the end, such as totals."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    """By default, the comma, semicolon, tab or vertical bar that gives the most regular rows."""
     decimal: Literal[".", ","] | None = None
+    """The decimal mark. By default, each column shows its own, or follows the others."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
+    """UTF-8, UTF-16 and Windows-1252 are detected. Name any other encoding, such as ``cp1250``."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    """The sheet of a workbook. By default, it is the only visible one with content."""
     missing_values: Cells | None = None
-    """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+    """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
-    """By the name that the job uses: how a column of this file is read."""
+    """A rule for reading each column, by the name that the job uses."""
 
 
 ColumnName: TypeAlias = Cell | None
@@ -308,7 +322,7 @@ class ExampleParameters(FileFormat):
     """``data.parameters`` of pictures and texts."""
 
     label: ColumnName = None
-    """Name of the column with the class."""
+    """The column with the class. A table of images defaults to a name such as ``label``, or its only other column."""
     group: ColumnName = None
     """Name of the column with the patient, whose examples are all trained on or all held out."""
     split: ColumnName = None
@@ -316,7 +330,8 @@ class ExampleParameters(FileFormat):
     user: ColumnName = None
     """Name of the column with each example's user, for the partition ByUser."""
     classes: TableClasses = None
-    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    """All labels in order, or their number if they count from 0. The default is those that the sites have, but secure
+    aggregation and differential privacy require this parameter."""
     ignore: Cells = ()
     """Columns that only `group`, `split` and `user` may name."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
@@ -330,22 +345,23 @@ MAX_PIXELS: Final = 64_000_000
 
 
 class ImagesParameters(ExampleParameters):
-    """``data.parameters`` of ``images``."""
+    """Image files: a folder with a subfolder for each class, or a table of files and labels."""
 
     file: ColumnName = None
-    """In a table: name of the column with each picture's path; absent: the one that has such paths."""
+    """In a table: the column with each image's path. The default is the one that has such paths."""
     group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
-    """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
+    """A regular expression that finds the patient in an image's path, as its first group or its whole match."""
     max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = MAX_PIXELS
-    """Most pixels of a picture."""
+    """An image with more pixels fails the job."""
     window: tuple[Number, Number] | None = None
-    """The stored values that become black and white in a grey picture with more than 8 bits."""
+    """The stored values that become black and white in a grey image with more than 8 bits."""
 
 
 class NpzParameters(Message):
     """``data.parameters`` of ``npz``."""
 
     classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
+    """Number of classes. The default is the largest label plus 1, so set it if clients have separate files."""
     user: str | None = Field(default=None, min_length=1, max_length=200)
     """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
 
@@ -357,8 +373,11 @@ class SyntheticParameters(Message):
     """``data.parameters`` of all synthetic data sets."""
 
     num_samples: Samples = 1000
+    """Number of training examples."""
     num_test_samples: Samples = 1000
+    """Number of held-out examples."""
     features: int = Field(default=1, ge=1, le=100_000)
+    """Number of features of each example."""
 
     @property
     def generated_bytes(self) -> int:
@@ -398,14 +417,14 @@ ClassWeights: TypeAlias = Annotated[
 
 
 class TableParameters(FileFormat):
-    """``data.parameters`` of ``table``."""
+    """A table as it was saved, with categories, missing values and natural units."""
 
     label: Cell | None = None
-    """Name of the column to predict, or its number from 0; absent: the last one, or none with the model ``none``."""
+    """The column to predict, by its name or its position from 0. The default is the last one, if there is a model."""
     positive: Annotated[Cells, Field(min_length=1, max_length=1000)] | None = None
     """The labels, or events, that count as yes; all others count as no."""
     classes: TableClasses = None
-    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    """All labels in order, or their number if they count from 0. The default is those that the sites have."""
     time: Cell | None = None
     """For survival: the column with the time until the event, or until the end of the observation."""
     event: Cell | None = None
@@ -417,14 +436,15 @@ class TableParameters(FileFormat):
     split: Cell | None = None
     """Name of the column that marks each row as train, validation or test, instead of a held-out share."""
     ignore: Cells = ()
+    """Columns to leave out."""
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""
     numeric: Cells = ()
     """Columns with numbers, although they look like identifiers or dates."""
     reference: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cell] = Field(default={}, max_length=2000)
-    """By category: the value that the others are compared with; absent: the first in order."""
+    """The reference level of each listed column. The default is the lowest number, or the first word."""
     missing: Literal["Fill", "Drop"] = "Fill"
-    """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
+    """Fill in missing inputs with the pooled mean or the most frequent value, or drop their rows."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
     """Share of the rows that are held out. With 0, metrics are those of the training rows. With the model ``none``
     the default is 0."""
@@ -433,22 +453,29 @@ class TableParameters(FileFormat):
     class_weights: ClassWeights = None
     """Weight of each class in the training; Balanced makes all classes count the same."""
     recode_inputs: Annotated[dict[Spelt, ColumnRule], Field(max_length=2000)] | None = None
-    """Rules for the rows of a prediction; absent: the job's ``recode``, without those of any group."""
+    """Rules for the rows of a prediction. The default is the job's ``recode``, without those of any client group."""
 
 
 class TextsParameters(ExampleParameters):
-    """``data.parameters`` of ``texts``. If none of them names the content, its columns are found by usual names."""
+    """Chats, prompts with answers, or plain texts, in a JSONL file or a table.
+
+    If no parameter names the content, the first of these forms that the file has is read. With a ``label``, only plain
+    texts are.
+    """
 
     text: ColumnName = None
-    """Name of the column with plain texts."""
+    """The column with plain texts. The default is ``text``, ``sentence`` or ``content``."""
     prompt: ColumnName = None
-    """With `answer`: name of the column that a language model is given."""
+    """The column that a language model is given. The default is ``prompt``, ``question``, ``instruction`` or ``input``.
+    A column ``input`` or ``context`` is appended to a ``question`` or an ``instruction``."""
     answer: ColumnName = None
-    """Name of the column that it learns to write."""
+    """The column that it learns to write. The default is the usual partner of the prompt's name: ``answer``,
+    ``completion``, ``response`` or ``output``."""
     messages: ColumnName = None
-    """Name of the column with chats: lists of objects with ``role`` and ``content``."""
+    """The column with chats: lists of objects with ``role`` and ``content``, or ``from`` and ``value``. The default is
+    ``messages``, ``conversations`` or ``conversation``."""
     max_characters: Annotated[int, Field(ge=1, le=10_000_000)] = 100_000
-    """Most characters of an example."""
+    """An example with more characters fails the job."""
 
 
 BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {

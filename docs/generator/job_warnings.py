@@ -1,0 +1,145 @@
+"""The reference of the warnings in a job's status."""
+
+from typing import Final
+
+from generator.markdown import code, page, table
+
+WARNINGS: Final = {
+    "Training": {
+        "NoExamples": "A client has no training examples, so its weight is 0.",
+        "ZeroUpdate": (
+            "A client with examples did not change the model. With secure aggregation, the job notices only a total "
+            "of zero."
+        ),
+        "SettingIgnored": (
+            "Your trainer [did not read a setting](#ignored-settings) of the manifest, so the setting had no effect."
+        ),
+        "WeightLimited": "A [weight limit](../training/strategies.md) has changed a client's share of the model.",
+        "ClassesDiffer": "The clients' datasets [number their classes differently](../training/pytorch.md).",
+        "NegativeVariance": (
+            "The strategy has made a tensor negative that may be an undeclared [BatchNorm "
+            "variance](../training/strategies.md)."
+        ),
+        "Rounded": (
+            "Updates are rounded to multiples of 2^-30 and to the model's type. For some tensor, this changes the "
+            "update by more than 1 % of its largest entry. The same holds for the channels of an algorithm, which the "
+            "client's log then names."
+        ),
+        "UpdatesNotSmaller": (
+            "[`updateType`](../operate/sizing.md) rounds the updates, but cannot make them smaller under secure "
+            "aggregation."
+        ),
+        "SecretNoise": "A trainer [adds secret noise](../training/trainer.md), so the model is not reproducible.",
+        "NotDeterministic": (
+            "PyTorch has [no deterministic kernel](../operate/gpus.md) for an operation, or a setting prevents its "
+            "use, so the model may not be reproducible."
+        ),
+        "DataChanged": "A client's files changed during the job.",
+        "CodeChanged": "A client's code changed during the job.",
+        "CodeDiffers": "A client's code differs from that of the other clients.",
+        "WeightNotLimited": "`maxWeightRatio` has no effect, because the job has a script or `clientPods: PerRound`.",
+        "ColumnsNotMatched": (
+            "With `clientPods: PerRound`, the clients' columns are not matched by name, so the model may differ from "
+            "that of a job with `PerJob`."
+        ),
+        "TextsTruncated": "A pretrained model has truncated some texts at `maxLength`.",
+        "NothingLearned": "A pretrained model ends hardly better than guessing.",
+        "BudgetRestarted": (
+            "The budget of differential privacy does not cover the model in `model.initFrom`. If that model was "
+            "trained on the same data, add its epsilon and delta to this job's."
+        ),
+        "TensorsMissing": (
+            "Training changes tensors that the job's model lacks, because version 0.1 created that model. To share "
+            "them, start a new job from this model with `model.initFrom`."
+        ),
+    },
+    "Evaluation": {
+        "ObjectiveReversed": (
+            "`objective.mode` contradicts a metric such as `accuracy` or `loss`, so the worst model counts as the best."
+        ),
+        "UnweightedEvaluation": (
+            "The job does not know [a client's number of held-out examples](../training/pytorch.md), and cannot "
+            "weight its metrics."
+        ),
+        "MetricWeightLimited": (
+            "A [weight limit](../training/strategies.md) has changed a client's share of the metrics."
+        ),
+        "UntrainedPersonalLayers": (
+            "The evaluator, or a client that has not trained yet, evaluated the initial values of the [personal "
+            "layers](../training/personal-models.md)."
+        ),
+    },
+    "State": {
+        "StateNotKept": "A client has [state](../training/trainer.md), but no lasting folder for it.",
+        "StateNotStorable": "A client's state cannot be pickled or written.",
+        "StateLost": (
+            "A client has trained without its earlier state. `lostState` in the round log lists every such client and "
+            "round."
+        ),
+    },
+    "Studies": {
+        "SiteConfounds": (
+            "A coefficient of a regression changes when each site gets its own intercept. To [adjust for the "
+            "site](../studies/regression.md), add the term `.site` to a formula."
+        ),
+        "NoEstimate": (
+            "A term of a regression has no estimate, for example because its column is constant or collinear."
+        ),
+        "DoubtfulFit": (
+            "A regression has converged, but its estimates or intervals are unreliable, for example because the "
+            "outcome varies more than the model assumes."
+        ),
+        "Study": (
+            "A study with a [formula](../studies/formulas.md) has a warning about its data or results. `fedjob "
+            "report` shows all such warnings."
+        ),
+    },
+    "Sites and clusters": {
+        "SiteMissing": (
+            "A round lacks a site of the federation. To wait for more sites, raise `minClients` and "
+            "`roundPolicy.minReports`."
+        ),
+        "UpdateNotDelivered": (
+            "A round lacks a client's update, because [a download or upload failed](../operate/troubleshooting.md)."
+        ),
+        "EvaluationNotDelivered": "An evaluation is incomplete, because a download or upload failed.",
+        "SealedUpdateNotKept": (
+            "The job uses secure aggregation, but its clients have no [volumes for their "
+            "state](../operate/storage.md). If a pod is replaced while a sum is being completed, the job can fail "
+            "with `SealBroken`."
+        ),
+        "VolumeTooSmall": (
+            "The aggregator's volume is too small for the checkpoints that it keeps. See [Sizing the "
+            "volume](../operate/storage.md)."
+        ),
+        "EditIgnored": (
+            "An edit of an immutable field has passed the API server, and has no effect. Undo it, or start a new job."
+        ),
+    },
+}
+"""The meaning of each warning, by section. A test compares the names with those in the source."""
+
+
+def job_warnings() -> str:
+    """Return the page."""
+    blocks = []
+    for title, meanings in WARNINGS.items():
+        rows = [(code(name), meanings[name]) for name in sorted(meanings)]
+        blocks += [f"## {title}", table(("warning", "meaning"), rows)]
+    return page(
+        "Warnings",
+        "A warning does not stop a job, but says that the result may not be what you intended. It appears with its "
+        "remedy in `fedjob run`, in `fedjob describe` and in `status.warnings`. If a job waits or fails, see "
+        "[Reasons](reasons.md).",
+        *blocks,
+        "## Ignored settings",
+        "In round 1, the job checks that your trainer reads `partition`, `maxTrainSamples` and FedProx's `mu` if the "
+        "manifest has them. It does the same for `epochs`, `localSteps`, `batchSize`, `learningRate`, `optimizer`, "
+        "`mixedPrecision`, `maxGradNorm` and `gradientAccumulation` if they differ from their defaults. Later, it "
+        "checks only that a scheduled learning rate is read again. Copying or printing the settings counts as reading "
+        "them.",
+        "## Withheld warnings",
+        "A warning can reveal something about the data. A job with differential privacy therefore withholds "
+        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic` and `StateNotStorable`, and all warnings about a state "
+        "that neither the manifest nor `Stateful` declares.",
+    )
