@@ -85,7 +85,7 @@ def test_the_consent_screen_the_check_and_the_audit_log_have_one_list(tmp_path, 
 
 
 def test_the_manual_has_a_row_for_each_output():
-    page = (MANUAL / "what-leaves.md").read_text(encoding="utf-8")
+    page = (MANUAL.parent / "reference/outputs.md").read_text(encoding="utf-8").replace("](../consortium/", "](")
     for group in all_outputs():
         assert [output.name for output in group.outputs if output.content not in page] == []
 
