@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Redraw the figures of docs/studies by running the code of its guides: ``python docs/draw_studies.py``.
 
 ``fedjob`` and ``chromium`` must be on the PATH. The guides' output is printed, to compare with what they quote.

@@ -1,4 +1,4 @@
-"""The R code of docs/studies/prediction.md and report-data.md."""
+"""The R code of docs/studies/prediction.md and report.md."""
 
 import subprocess
 
@@ -27,7 +27,7 @@ list(found = new$risk, expected = expected, ids = new$id)
 @pytest.mark.timeout(600)
 def test_the_absolute_risks_are_those_of_the_pooled_model(tmp_path):
     generate, fit = blocks(ROOT / "docs/start/first-study.md", "sh")[0], blocks(GUIDES / "prediction.md", "sh")[2]
-    (predict,), (code,) = (blocks(GUIDES / "applying.md", language) for language in ("sh", "r"))
+    (*_, predict), (code,) = (blocks(GUIDES / "prediction.md", language) for language in ("sh", "r"))
     script = f"{generate}{fit}{NEW}{predict}"
     done = subprocess.run(
         ["bash", "-euc", script], cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False
@@ -41,7 +41,7 @@ def test_the_absolute_risks_are_those_of_the_pooled_model(tmp_path):
 def test_the_csv_gives_the_table_of_estimates(tmp_path):
     report = paper(trial(), "Surv(years, ill) ~ arm + stage + age + strata(.site)", by="arm")
     report.save(tmp_path / "study.csv")
-    (code,) = blocks(GUIDES / "report-data.md", "r")
+    (code,) = blocks(GUIDES / "report.md", "r")
     for found, item in zip(run_r(code, tmp_path), report.coefficients, strict=True):
         expected = [*np.exp([item["estimate"], item["low"], item["high"]]), item["p"]]
         assert found["term"] == item["term"]

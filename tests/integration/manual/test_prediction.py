@@ -15,7 +15,7 @@ from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
 GENERATE = blocks(ROOT / "docs/start/first-study.md", "sh")[0]
-THREE_COMMANDS, PREDICT, COX = blocks(ROOT / "docs/studies/prediction.md", "sh")
+THREE_COMMANDS, PREDICT, COX, _ = blocks(ROOT / "docs/studies/prediction.md", "sh")
 
 
 def follow(commands, folder):

@@ -25,7 +25,7 @@ from tests.support.runs import environment
 PAGE, EXAMPLE = ROOT / "docs/start/first-study.md", ROOT / "examples/60-study"
 GUIDES = ROOT / "docs/studies"
 GENERATE, *THREE_COMMANDS = blocks(PAGE, "sh")
-BY_HAND, GROUP = blocks(GUIDES / "running.md", "yaml")
+BY_HAND, GROUP = blocks(GUIDES / "index.md", "yaml")
 EXPORT = "fedjob report runs/study -o json > study.json\nfedjob report runs/study -o csv --file study.csv\n"
 
 
@@ -43,10 +43,10 @@ def folder(tmp_path):
 
 
 def follow(guide, folder):
-    """Run the example of a guide, and check the output that the guide quotes."""
-    (commands,) = blocks(GUIDES / guide, "sh")
-    output = shell(commands, folder)
-    assert [text for text in blocks(GUIDES / guide, "text") if text not in output] == []
+    """Run the first commands of a guide, and check the output that it quotes for them."""
+    output = shell(blocks(GUIDES / guide, "sh")[0], folder)
+    assert blocks(GUIDES / guide, "text")[0] in output
+    return output
 
 
 def pooled_rows():
@@ -63,7 +63,7 @@ def test_three_commands_lead_from_the_files_to_the_pooled_estimates(folder):
     assert (folder / "north.csv").read_text("utf-8").startswith(first_rows)
     assert notes in output
     assert estimates in output
-    assert blocks(GUIDES / "tables.md", "text")[0] in (folder / "job.yaml").read_text("utf-8")
+    assert blocks(GUIDES / "tables.md", "text")[1] in (folder / "job.yaml").read_text("utf-8")
     assert "  fedjob report runs/study\n" in output
     assert "warning" not in output
     report = json.loads(invoke("report", "runs/study", "-o", "json", cwd=folder).stdout)
@@ -76,7 +76,9 @@ def test_three_commands_lead_from_the_files_to_the_pooled_estimates(folder):
 
 def test_files_in_four_formats_give_the_example_and_name_each_guess(tmp_path):
     shutil.copytree(EXAMPLE, tmp_path / "examples/60-study")
-    follow("files.md", tmp_path)
+    output = follow("tables.md", tmp_path)
+    assert "note: south, east: the usual spellings of a missing value" in output
+    assert "note: east: the cells are taken to be separated by tabs (data.parameters.delimiter)" in output
     assert load_manifest(tmp_path / "formats/job.yaml").spec == load_manifest(EXAMPLE / "job.yaml").spec
 
 
@@ -94,7 +96,7 @@ def test_a_subset_and_another_reference_give_the_pooled_estimates(folder):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_random_intercept_has_its_deviation_in_the_report(folder):
-    follow("site-effects.md", folder)
+    shell(blocks(GUIDES / "regression.md", "sh")[1], folder)
     report = json.loads(invoke("report", "runs/mixed", "-o", "json", cwd=folder).stdout)
     assert 0 <= report["model"]["siteDeviation"] < 0.2  # the hospitals differ only in age
 
@@ -152,6 +154,18 @@ def test_the_hazard_ratios_are_those_of_the_pooled_rows(folder):
     ).fit()
     assert found[["low", "high"]].to_numpy() == pytest.approx(pooled.conf_int(), rel=1e-6)
     assert (report["ratio"], len(report["survival"])) == ("hazard ratio", 2)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("guide", ["regression", "formulas", "survival", "effects", "risk-models", "report"])
+def test_the_python_of_a_guide_prints_what_the_guide_quotes(guide, folder):
+    page = GUIDES / f"{guide}.md"
+    (folder / "guide.py").write_text("".join(blocks(page, "python")), encoding="utf-8")
+    shutil.copy(EXAMPLE / "add_columns.py", folder)
+    output = shell("python add_columns.py && python guide.py", folder)
+    quoted = blocks(page, "text")[1 if blocks(page, "sh") else 0 :]  # `follow` checks the output of commands
+    assert [text for text in quoted if text not in output] == []
 
 
 def test_the_group_for_a_cluster_is_valid():

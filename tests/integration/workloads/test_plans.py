@@ -1,13 +1,15 @@
 """A plan of several models as a real job."""
 
 import re
+import subprocess
 
 import pytest
 import statsmodels.formula.api as smf
 import yaml
 
 import fedjob
-from tests.support.repository import ROOT
+from tests.support.repository import ROOT, blocks
+from tests.support.runs import environment
 from tests.unit.workloads.studies.trials import trial
 
 FILES = ["north.csv", "south.csv", "west.csv"]
@@ -54,20 +56,23 @@ def test_masks_change_no_model_but_end_one_whose_site_they_cannot_hide(table):
     assert "no row of any site is in the subset" in " ".join(str(report).split())
 
 
-@pytest.mark.usefixtures("table")
-def test_the_guides_call_and_manifest_are_the_same_study():
+def test_the_guides_call_and_manifest_are_the_same_study(tmp_path, monkeypatch):
+    generate = blocks(ROOT / "docs/start/first-study.md", "sh")[0]
+    subprocess.run(["bash", "-euc", generate], cwd=tmp_path, env=environment(), check=True)
+    monkeypatch.chdir(tmp_path / "study")
+    files = ["north.csv", "south.csv", "east.csv", "west.csv"]
     names = {}
     exec(re.search(r"```python\n(.*?)```", GUIDE, re.DOTALL)[1], names)
     strategy = yaml.safe_load(re.search(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)[1])["strategy"]
-    job = fedjob.Job.from_tables(FILES, formula="ill ~ arm").replace(strategy=strategy)
+    job = fedjob.Job.from_tables(files, formula="Readmitted ~ Diabetes").replace(strategy=strategy)
 
     report = job.run().report()
 
-    assert list(report.models) == ["short", "older", "all ages", "blood pressure"]
+    assert list(report.models) == ["with BMI", "older", "all ages", "creatinine"]
     for name, model in report.models.items():
-        assert estimates(model) == estimates(names["report"].models[name])
+        assert estimates(model) == estimates(names["plan"].models[name])
     with pytest.raises(fedjob.ManifestError, match="whose order a cluster loses"):
-        job.replace(strategy={"parameters": {"models": {"short": "ill ~ arm"}}}).run()
+        job.replace(strategy={"parameters": {"models": {"short": "Readmitted ~ Diabetes"}}}).run()
 
 
 def test_by_is_an_expression_only_if_no_column_has_that_name(table):
