@@ -70,7 +70,7 @@ def follow_guides() -> dict[str, Any]:
 def save_screenshot(report: Path) -> None:
     """Save the beginning of an HTML report in two columns."""
     with sync_playwright() as driver, driver.chromium.launch(executable_path=shutil.which("chromium")) as browser:
-        page = browser.new_page(viewport={"width": 1840, "height": 1030})
+        page = browser.new_page(viewport={"width": 1840, "height": 950})
         page.set_content(report.read_text(encoding="utf-8"))
         page.add_style_tag(content=TWO_COLUMNS)
         screenshot = Image.open(io.BytesIO(page.screenshot()))
