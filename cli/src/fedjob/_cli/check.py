@@ -24,7 +24,7 @@ from fedjob._results.review import UNCHECKED_CATALOGUE, review
 from fedjob._results.survey import contents, findings
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_group
+from fedjob_operator._core.state.clients import client_group, indexed_title
 from fedjob_protocol._tables.preparation import Preparation
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ class _Check:
     def _training(self, job: FederatedJob, index: int, preparation: Preparation | None) -> None:
         from fedjob._engine.hosting import hosting_here  # noqa: PLC0415 - imports much of the engine
 
-        name = coverage.client_title(job, index)
+        name = indexed_title(job, index)
         say(f"trying {name}")
         import_path = str(self.home)
         hosting = hosting_here(job, import_path, self.home)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from fedjob._cli.cluster import submit
 from fedjob._cli.output import answer
+from fedjob._cli.run_record import RunRecord, digest_of
 from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.submission import SubmitOptions
@@ -43,12 +44,10 @@ def submit_to(
         checked_job, _ = checked(job, plan)
         answer(checked_job, f"{job.metadata.name} can be submitted to {name} (dry run)")
         return 0
-    command = ["fedjob", "run", str(file), *(f"--set={change}" for change in overrides)]
-
-    def resume_command(folder: Path) -> str:
-        return shlex.join([*command, "--dir", str(folder), "--resume"])
-
-    run = hand_over(job, plan, resume_command)
+    run = hand_over(job, plan, lambda folder: shlex.join(["fedjob", "resume", str(folder)]))
+    RunRecord(file=file.resolve(), file_digest=digest_of(file), runs=plan.runs.absolute(), overrides=overrides).save(
+        run
+    )
     answer(
         run.load().model_dump(mode="json", by_alias=True, exclude_none=True) | {"folder": run.path},
         f"{job.metadata.name}: {run.path}",

@@ -17,6 +17,7 @@ from typing_extensions import override
 
 from fedjob._cli.output import EXIT_INTERRUPTED, answer, say
 from fedjob._cli.progress import Display
+from fedjob._cli.run_record import RunRecord, digest_of
 from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cli.summary import program_name, summary
 from fedjob._cli.terminal import Terminal
@@ -24,11 +25,11 @@ from fedjob._engine.execution import start_job
 from fedjob._engine.plan import Plan
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import Security
-from fedjob._errors import EXIT_FAILED, JobStoppedError, UsageError
+from fedjob._errors import EXIT_FAILED, JobStoppedError, UsageError, file_errors
 from fedjob._flower.overrides import clients_in
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
-from fedjob._local.folder import RunFolder
+from fedjob._local.folder import RUNS, RunFolder
 from fedjob._manifest.checks import check_here, home_of
 from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import check_document, load_manifest
@@ -66,6 +67,35 @@ class RunOptions:
     """Aggregate with the nearest strategy of fedjob instead of a Flower app's own."""
     include: tuple[str, ...] = ()
     security: Security = field(default_factory=Security)
+    runs: Path = RUNS
+    """Parent of the runs, where ``model.initFrom.federatedJob`` is looked up."""
+    stored: FederatedJob | None = None
+    """The job of a resumed run, which is used instead of the manifest."""
+    file_digest: str | None = None
+    """The digest of the manifest from which that job came."""
+
+    def record(self) -> RunRecord | None:
+        """Return the options for ``fedjob resume``; ``None`` if they have credentials, which must not outlast a run."""
+        if "@" in (self.mlflow or ""):
+            return None
+        security = self.security
+        return RunRecord(
+            file=self.file.resolve(),
+            file_digest=self.file_digest or digest_of(self.file),
+            runs=self.runs.absolute(),
+            overrides=self.overrides,
+            events=_absolute(self.events),
+            mlflow=self.mlflow,
+            listen=self.listen,
+            run_config=self.run_config,
+            substitute=self.substitute,
+            include=self.include,
+            security=replace(security, tls_cert=_absolute(security.tls_cert), tls_key=_absolute(security.tls_key)),
+        )
+
+
+def _absolute(path: Path | None) -> Path | None:
+    return path.absolute() if path else None
 
 
 def run(options: RunOptions, forks: ForkServer) -> int:
@@ -92,6 +122,7 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
         home=home,
         code=Code(home),
         folder=options.folder,
+        runs=options.runs,
         resume=options.resume,
         events=options.events,
         mlflow=options.mlflow,
@@ -111,7 +142,7 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
             output=sys.stdout,
         )
         return start_app(app, plan, forks)
-    job = _load(file, options.overrides, options.run_config, substitute=options.substitute)
+    job = options.stored or _load(file, options.overrides, options.run_config, substitute=options.substitute)
     return start_job(job, plan, forks)
 
 
@@ -120,9 +151,12 @@ class _RunTerminal(Terminal):
 
     def __init__(self, options: RunOptions) -> None:
         self._options = options
+        self._record = options.record()
 
     @override
     def continuation(self, folder: Path) -> str:
+        if self._record:
+            return shlex.join([program_name(), "resume", str(folder)])
         return _command(self._options, "--dir", str(folder), "--resume")
 
     @override
@@ -134,6 +168,11 @@ class _RunTerminal(Terminal):
         stage = stage_of(folder.load()) if self._options.file.is_dir() else 0
         has_server_app = stage != 0
         is_first_job = stage <= 1
+        if self._record:
+            self._record.save(folder)
+        else:
+            with file_errors(path):
+                folder.options_file.unlink(missing_ok=True)
         url = folder.page_file.read_text(encoding="ascii")
         say(f"page: {url}")
         if self._options.opens_page:

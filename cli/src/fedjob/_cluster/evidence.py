@@ -20,7 +20,7 @@ from fedjob_protocol.wire import printable
 LINES: Final = 10
 WIDTH: Final = 500
 _CULPRIT: Final = re.compile(
-    r"(?P<role>client|evaluator|aggregator)s?(?:[ -](?P<index>\d+)(?: to \d+)?)?(?: is lost)?: "
+    r"(?P<role>client|evaluator|aggregator)s?(?:[ -](?P<index>\d+)(?: to \d+)?\)?)?(?: is lost)?: "
     r"(?:Crashed|Terminated|InitContainerFailed|SidecarFailed|WaitingForContainer): "
     r"(?:(?:init container|container|sidecar) (?P<container>[a-z0-9-]+))?"
 )

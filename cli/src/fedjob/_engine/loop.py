@@ -60,7 +60,8 @@ def _check_delivery(status: FederatedJobStatus, before: FederatedJobStatus, fold
     has_failed_again = results.failures > before.results.failures
     if has_failed_again and results.failures >= MAX_WRITER_FAILURES:
         remedy = (
-            f"The training is kept. Correct spec.results or the credentials, then: {observer().continuation(folder)}"
+            "The training is kept. Correct the credentials, or override spec.results when you resume: "
+            f"{observer().continuation(folder)}"
         )
         raise StorageError(f"cannot write the results: {results.problem}", remedy=remedy)
 

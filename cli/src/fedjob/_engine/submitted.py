@@ -132,7 +132,7 @@ class SubmittedJobs:
 
     def _start(self, file: Path) -> Runner | None:
         if (ticket := _read(file)) is None:
-            warn(f"warning: {file} cannot be read; delete it, and resume its run with `fedjob run --resume`")
+            warn(f"warning: {file} cannot be read; delete it, and resume its run with `fedjob resume`")
             return None
         with observed_by(_TicketObserver(ticket)):
             return Runner(partial(self._work, file, ticket))
@@ -162,7 +162,7 @@ class SubmittedJobs:
     def _run(self, run: RunFolder, uid: str, runner: Runner) -> FederatedJob:
         job = run.load() if run.job_file.exists() else None
         if job is None or job.metadata.uid != uid:
-            raise JobStoppedError("the submitted run is gone; if you have moved it, use `fedjob run --resume`")
+            raise JobStoppedError("the submitted run is gone; if you have moved it, use `fedjob resume`")
         if run.is_running():
             raise JobStoppedError("another process has taken over the submitted run")
         plan = Plan(

@@ -50,7 +50,9 @@ LOCK_SECONDS = 0.2
 """Timeout of the lock; `fedjob list` holds it for a moment to see whether a job runs."""
 LOOK_SECONDS = 0.02
 """Timeout of the lock when it is taken only to see whether a job runs."""
-_RUN_FILES = re.compile(r"job\.json(\.new)?|lock|logs|run|clients|fedjob-code|sent-code|aggregator(-\d+)?")
+_RUN_FILES = re.compile(
+    r"job\.json(\.new)?|run-options\.json|lock|logs|run|clients|fedjob-code|sent-code|aggregator(-\d+)?"
+)
 """Names of the files and folders of a run."""
 Line = TypeVar("Line", bound=BaseModel)
 
@@ -68,6 +70,8 @@ class RunFolder:
         """Name of the run in commands."""
         self.job_file = path / JOB_FILE
         """The resource with its status, as JSON."""
+        self.options_file = path / "run-options.json"
+        """The options of `fedjob run`, for `fedjob resume`."""
         self.page_file = path / "run" / "page"
         """The URL of the page while `fedjob run` runs the job."""
         self.continuation_file = path / "run" / "continue"

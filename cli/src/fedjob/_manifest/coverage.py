@@ -60,10 +60,3 @@ def untried(job: FederatedJob, tried: int | None) -> Iterator[str]:
         if group.trainer not in seen and group_size(group):
             seen.add(group.trainer)
             yield f"the trainer of group {group.name}; --client {first_clients[group.name]} tries it"
-
-
-def client_title(job: FederatedJob, index: int) -> str:
-    """Return ``site north`` for the only client of a group among several, otherwise ``client 0``."""
-    group = client_group(job, index)
-    is_site = len(job.spec.client_groups) > 1 and group_size(group) == 1
-    return f"site {group.name}" if is_site else f"client {index}"

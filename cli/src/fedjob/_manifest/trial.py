@@ -23,7 +23,7 @@ from fedjob_operator._api.resolve import built_in_model, evaluation_modes, feder
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
-from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod
+from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod, indexed_title
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._messages.group_data import effective_data
@@ -212,7 +212,7 @@ def run_trial(
         lines = process.stderr.strip().splitlines()
         last = lines[-1].removeprefix("fedjob: ") if lines else f"exit code {process.returncode}"
         _, start, rest = process.stderr.partition("Traceback (most recent call last):")
-        raise ProgramError(f"client {index}: {last}", traceback=start + rest)
+        raise ProgramError(f"{indexed_title(with_layout(job), index)}: {last}", traceback=start + rest)
     figures = dict(json.loads(process.stdout.splitlines()[-1]))
     if "warning" in figures:
         warn(figures["warning"])

@@ -33,7 +33,7 @@ from fedjob_operator._api.types import ConditionStatus, ConditionType, Document,
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.local_baseline import baseline_line
 from fedjob_operator._core.scheduling.disruptions import stop_message, stop_verdict
-from fedjob_operator._core.state.clients import clients_per_pod
+from fedjob_operator._core.state.clients import clients_per_pod, indexed_title
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_protocol._codes.reasons import HEALTHY, Reason
@@ -299,7 +299,7 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         if row.committed_at:
             metrics = "".join(f", {metric.name} {rounded(metric.value)}" for metric in row.metrics)
             moments.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
-    moments += _failure_moments(failures)
+    moments += _failure_moments(job, failures)
     for pod in status.ended_pods or ():
         title = program_title(job, pod.role, pod.index)
         text = f"pod {pod.ordinal} of {title} failed and was deleted: {pod.reason}: {pod.message}"
@@ -316,7 +316,7 @@ def _repeats_stop(job: FederatedJob, event: Document) -> bool:
     return any(event.get("message") == stop_message(stop) for stop in job.status.stopped_pods or ())
 
 
-def _failure_moments(failures: Iterable[LoggedFailure]) -> Iterator[Moment]:
+def _failure_moments(job: FederatedJob, failures: Iterable[LoggedFailure]) -> Iterator[Moment]:
     """Yield a line for each failure, or one for the many clients that failed alike in an attempt."""
     alike: dict[tuple[int, int, str], list[LoggedFailure]] = {}
     for failure in failures:
@@ -326,9 +326,8 @@ def _failure_moments(failures: Iterable[LoggedFailure]) -> Iterator[Moment]:
         shown = same[:1] if is_many else same
         others = f" and {len(same) - 1} more" if is_many else ""
         for failure in shown:
-            text = (
-                f"client {failure.client}{others} failed in round {failure.round}: {failure.reason}: {failure.message}"
-            )
+            client = indexed_title(job, failure.client)
+            text = f"{client}{others} failed in round {failure.round}: {failure.reason}: {failure.message}"
             yield Moment(at=failure.at, text=text, is_warning=True)
 
 

@@ -18,7 +18,7 @@ from fedjob_protocol._codes.reasons import Reason
 _CONTINUES: Final = "The job continues by itself when the new pod is ready."
 _REPLACEMENT: Final = (BEING_STOPPED, NOT_CREATED, STARTING)
 """The operator's words for the steps from one pod to the next."""
-_OTHER_CLIENT: Final = re.compile(r"clients? \d+(?: to \d+)?: ")
+_OTHER_CLIENT: Final = re.compile(r"clients? \d+(?: to \d+)?\)?: ")
 
 
 def with_disruptions(job: FederatedJob, cause: str, remedy: str) -> tuple[str, str]:

@@ -71,8 +71,8 @@ class Forecast:
         if known := self.known:
             who = "a client" if known.examples is None else f"a client with {known.examples} examples"
             yield (
-                f"  {self.rounds} rounds spend epsilon {rounded_up(known.epsilon)}, at {who} in {known.trainings} "
-                "of them"
+                f"  {self.rounds} rounds spend epsilon {rounded_up(known.epsilon)} for {who} that trains in "
+                f"{known.trainings} of these rounds"
             )
             needed = known.needed_noise
             yield f"  maxEpsilon needs noiseMultiplier {needed:g}" if needed else "  no noise is enough for maxEpsilon"

@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus, RecentRound, training_end
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import member_name
+from fedjob_operator._core.state.clients import client_title, member_name
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._core.state.inventory import NOT_LISTED, ORDINARY
 from fedjob_operator._report.privacy import epsilon_text
@@ -125,7 +125,7 @@ def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
     lines = [f"{shortened([*sites.values()], MAX_NAMED_MEMBERS)}: not connected to the job"] if sites else []
     clients = [index for index in clients if index not in sites]
     if len(clients) <= MAX_LOST_LINES:
-        return [*lines, *(f"client {index} is lost" for index in clients)]
+        return [*lines, *(f"{client_title(job, index)} is lost" for index in clients)]
     return [*lines, f"{len(clients)} clients are lost: {index_ranges(clients)}"]
 
 

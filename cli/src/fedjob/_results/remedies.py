@@ -77,7 +77,7 @@ _HOST_CRASH: Final = {
 }
 _CRASH: Final = {
     **_HOST_CRASH,
-    r"client (\d+): Crashed: (exit code \d+)": (
+    r"client (\d+)\)?: Crashed: (exit code \d+)": (
         "Client {0} ended with {1}. Correct its trainer or image; see `fedjob logs {target} --role client --index {0}`."
     ),
 }

@@ -25,6 +25,7 @@ from fedjob_client._federation import commands as agent_commands
 from fedjob_client._federation.approval import commands as approval_commands
 from fedjob_client._federation.offer import commands as offer_commands
 from fedjob_client._federation.options import named_path
+from fedjob_client._help import WITHOUT_COMMAND, group_by_task
 from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
@@ -76,6 +77,8 @@ HTTPS_PROXY and NO_PROXY apply to --server-url."""
 
 LOGGERS_OF_STATISTICS = ("fedjob_client.builtin", "fedjob_client._tables.trainer")
 """The loggers that tell scales, missing values and rare values of a client's data."""
+
+_GROUPED = Parameter(group=WITHOUT_COMMAND)
 
 main = program("fedjob-client", epilogue=EPILOGUE)
 
@@ -137,8 +140,13 @@ class LedgerOptions:
 
 
 @main.default
-def start(*, port: Port | None = None, options: Settings = Settings(), policy: SiteOptions = SiteOptions()) -> None:
-    """Run a client of a federated job.
+def start(
+    *,
+    port: Annotated[Port | None, _GROUPED] = None,
+    options: Annotated[Settings, _GROUPED] = Settings(),
+    policy: Annotated[SiteOptions, _GROUPED] = SiteOptions(),
+) -> None:
+    """Take part in federated jobs with the data of this site.
 
     Args:
         port: TCP port to listen on; 0 picks a free one. [default: 8000; with --server-url 5000]
@@ -182,7 +190,7 @@ def check(
     """Check whether this site would accept the job in a manifest, and show what it would send.
 
     Exit code 1 means that the site would refuse the job, or that a file is invalid. To find misspelt fields, use fedjob
-    validate.
+    check.
     """
     prepare_environment(os.environ)
     from fedjob_client._checks.member import disclosures  # noqa: PLC0415 - imports NumPy
@@ -285,6 +293,7 @@ def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None
 agent_commands.add_commands(main)
 approval_commands.add_commands(main)
 offer_commands.add_commands(main)
+group_by_task(main)
 
 
 def _policy(options: SiteOptions, where: LedgerOptions) -> SitePolicy:

@@ -77,9 +77,9 @@ class Settings(ServerSettings):
     group: str | None = None
     """Client group to join. [default: any that accepts this client]"""
     state_dir: Directory | None = None
-    """Directory for the trainer's state, for layers that stay at this client (model.exclude), and for the secret by
-    which a server recognises this client after a restart. [default: in memory; with --server-url one per user and
-    port]"""
+    """Directory for the site's audit log (audit.jsonl), key and privacy ledgers, the trainer's state, the layers that
+    stay at this client (model.exclude), and the secret by which a server recognises it after a restart. [default: in
+    memory; with --server-url one per user and port]"""
     stopped_exit_code: Annotated[int, between(0, 255)] = 0
     """Exit code after SIGTERM; use 143 to report a stopped client as failed."""
     registration_token: Annotated[str | None, NO_OPTION] = None

@@ -49,7 +49,8 @@ def test_the_help_lists_every_command_once_under_its_task():
     _, *tasks = shown.partition("Options:")[2].split("\n\n")
     listed = {task.splitlines()[0]: [line.split()[0] for line in task.splitlines()[1:]] for task in tasks}
     assert sorted(name for names in listed.values() for name in names) == sorted(cli.commands)
-    assert listed["Run a job:"][:2] == ["run", "submit"]
+    assert listed["Start here:"] == ["init", "check", "run", "describe", "report", "predict", "model"]
+    assert [*listed.values()][-1][-2:] == ["server", "lab"]
     assert "..." not in "".join(tasks)
 
 

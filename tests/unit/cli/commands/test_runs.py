@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 import signal
 
 import click
@@ -95,21 +94,6 @@ def commands(group=cli):
 def test_every_command_prints_json_if_asked():
     without = {command.name for command in commands() if "--output" not in {o for p in command.params for o in p.opts}}
     assert without == {"completion"}
-
-
-def test_the_command_that_resumes_a_run_has_its_options(tmp_path, monkeypatch):
-    async def interrupt(*_, **__):
-        os.kill(os.getpid(), signal.SIGINT)
-        await asyncio.Event().wait()
-
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("fedjob._engine.execution.execute", interrupt)
-    monkeypatch.setattr("fedjob._engine.execution.trackers_of", lambda *_: [])
-    (tmp_path / "job.yaml").write_text(json.dumps(document()))
-    done = CliRunner().invoke(cli, ["run", "job.yaml", "--set=spec.seed=1", "--tensorboard=curves"])
-    assert done.exit_code == 130, done.output
-    command = "fedjob run job.yaml --tensorboard curves --set spec.seed=1 --dir runs/job --resume"
-    assert f"interrupted; resume with: {command}\n" in done.output
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])

@@ -32,7 +32,7 @@ def test_validate_tells_epsilon_and_noise_and_warns_of_an_early_end(tmp_path):
     done = validate(a_job(budget=8), tmp_path)
     assert done.stdout.splitlines() == [
         "differential privacy for clients: noiseMultiplier 3, maxEpsilon 8, delta 1e-05",
-        "  36 rounds spend epsilon 10.81, at a client in 36 of them",
+        "  36 rounds spend epsilon 10.81 for a client that trains in 36 of these rounds",
         "  maxEpsilon needs noiseMultiplier 3.83",
         "job.yaml: job is valid",
     ]

@@ -60,7 +60,7 @@ def test_masks_that_do_not_cancel_are_no_error_of_the_formula():
 def test_a_pod_whose_table_does_not_fit_is_not_replaced():
     what = seen().checked().aggregator().ready(0, 2).exited(index=1, reason=Reason.DATA_ERROR, message="no column")
     status = settled(study().accepted(), what, platform=CLUSTER)[0].status
-    assert (status.phase, status.message) == (Phase.FAILED, "client 1 (south): no column")
+    assert (status.phase, status.message) == (Phase.FAILED, "south (client 1): no column")
 
 
 def test_warnings_name_their_sites_and_fit_into_the_status():

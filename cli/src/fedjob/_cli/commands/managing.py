@@ -12,8 +12,9 @@ import click
 
 from fedjob._cli.commands.options import CLUSTER, MANIFEST, ON_CLUSTER, OVERRIDES, TARGET
 from fedjob._cli.commands.root import cli
+from fedjob._cli.commands.running import fork_server
 from fedjob._cli.output import answer
-from fedjob._errors import FedjobError, UsageError
+from fedjob._errors import FedjobError
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
@@ -175,7 +176,7 @@ def logs_command(target: str, cluster: "Cluster | None", follow: bool, tail: int
 def stop_command(target: str, cluster: "Cluster | None") -> None:
     """Stop a job and free its resources; its rounds are kept.
 
-    To continue the job, use `fedjob run --resume`, or `fedjob resume` on a cluster.
+    To continue the job, use `fedjob resume`.
     """
     from fedjob._cli.cluster import set_suspended
     from fedjob._cli.page import stop_run
@@ -214,17 +215,26 @@ def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
 
 
 @cli.command("resume")
-@click.argument("name", metavar="NAME")
+@TARGET
 @OVERRIDES
-@CLUSTER
-def resume_command(name: str, overrides: tuple[str, ...], cluster: "Cluster") -> None:
-    """Resume a suspended job on a cluster, or a failed one.
+@ON_CLUSTER
+def resume_command(target: str, overrides: tuple[str, ...], cluster: "Cluster | None") -> None:
+    """Continue a job that was stopped or interrupted.
 
-    A failed job continues from its last committed round in a new job.
+    A local run continues in this terminal, with the settings and options that it ran with, and with the exit codes of
+    `fedjob run`. Its manifest is not read again; use --set for changes. Set any environment variables as before.
+
+    On a cluster, a failed job can also be resumed: it continues from its last committed round in a new job.
     """
-    from fedjob._cli.cluster import resume
-    from fedjob._local.folder import RunFolder
+    # A folder without a run, such as that of the job's code, may have the name of a job on a cluster.
+    is_local = Path(target).name != target or Path(target, "job.json").exists()
+    if cluster is None and is_local:
+        with fork_server() as forks:
+            from fedjob._cli.resume import resume_run
+            from fedjob._local.folder import RunFolder
 
-    if continuation := RunFolder(Path(name)).continuation():
-        raise UsageError(f"{name} is a run on this machine; continue it with: {continuation}")
-    resume(cluster, name, overrides)
+            sys.exit(resume_run(RunFolder(Path(target)), overrides, forks))
+    from fedjob._cli.cluster import resume
+    from fedjob._cluster.client import Cluster
+
+    resume(cluster or Cluster(), target, overrides)

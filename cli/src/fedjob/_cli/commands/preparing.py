@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from fedjob._cli.commands.init_help import InitCommand
 from fedjob._cli.commands.options import (
     EXISTING_FOLDER,
     FILE,
@@ -132,7 +133,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     answer({"name": name, "folder": str(fetch_data(name, folder, base=base))})
 
 
-@cli.command("init", context_settings={"allow_extra_args": True})
+@cli.command("init", cls=InitCommand, context_settings={"allow_extra_args": True})
 @click.argument("file", metavar="[FILE]", required=False, type=FILE)
 @click.option(
     "--script",
@@ -251,16 +252,8 @@ def init_command(
 ) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
-    With --script, read a training script without running it, and write a manifest in which each client runs it. For
-    several processes at each client, write --script 'torchrun --nproc-per-node 2 train.py'.
-
-    With --table, read the tables, choose a model for them, and write what was found as comments. Add --formula to
-    estimate effects from the rows without missing values, or --label to build a prediction model. With --federation, no
-    data file is read: the manifest is based on the catalogue of the data that the sites offer.
-
-    With --images or --texts, compare the classes of the sites, and write a manifest that fine-tunes a pinned version of
-    the pretrained model in --base. For texts, the job trains a classifier if you give --label, and otherwise a language
-    model.
+    Reads the data that you name, chooses a model for them, and writes what was found as comments. Without options, the
+    manifest trains on built-in data. Options of several sections can be combined, such as --formula and --model.
     """
     if options["script"] is not None:
         _check_script_options(file, {**options, "flower": flower})

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def _fork_server() -> Iterator["ForkServer"]:
+def fork_server() -> Iterator["ForkServer"]:
     """Start the process from which clients and aggregators are forked.
 
     Its imports take a second, as do those of the command. So the command imports inside the block, and they overlap.
@@ -50,7 +50,11 @@ def _fork_server() -> Iterator["ForkServer"]:
 @MANIFEST
 @OVERRIDES
 @folder_option("Folder of the run.  [default: runs/NAME, runs/NAME-2, …]")
-@click.option("--resume", is_flag=True, help="Resume the run in --dir, or the newest run of this job.")
+@click.option(
+    "--resume",
+    is_flag=True,
+    help="Resume the run in --dir, or the newest one, with FILE as it is now. See also `fedjob resume`.",
+)
 @click.option(
     "--listen",
     metavar="HOST:PORT",
@@ -71,7 +75,7 @@ def run_command(**options: Any) -> None:
 
     Exit codes: 0 Complete, 1 Failed, 2 wrong manifest or usage (nothing was started), 130 interrupted (can be resumed).
     """
-    with _fork_server() as forks:
+    with fork_server() as forks:
         from fedjob._cli.run import RunOptions, run
 
         sys.exit(run(RunOptions(**options), forks))
@@ -160,7 +164,7 @@ def server_command(**options: Any) -> None:
     which describes the clients that register. Without FILE, a small network learns handwritten digits. If the
     environment variable FEDJOB_REGISTRATION_TOKEN is set, clients need this token to register.
     """
-    with _fork_server() as forks:
+    with fork_server() as forks:
         from fedjob._cli.server import run_server
         from fedjob._engine.sessions import ServerOptions
 

@@ -31,7 +31,8 @@ class FolderOptions:
     """Options that find the folder of a site."""
 
     state_dir: Directory | None = None
-    """The site's state directory. [default: ~/.local/state/fedjob/client-5000]"""
+    """The site's state directory, with its policy, keys, approvals and audit log (audit.jsonl).
+    [default: ~/.local/state/fedjob/client-5000]"""
 
     def find(self) -> "AgentFolder":
         """Return the folder, whether or not its site has joined."""

@@ -4,7 +4,7 @@ The decision calls both functions when it takes a round's record into the status
 word, and a message with the remedy. It stays for the rest of the job, with the round in which it first appeared.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob_operator._api.objective import reversed_objective
@@ -151,7 +151,9 @@ def _client_names(job: FederatedJob, clients: Sequence[int]) -> str:
     return shortened([client_title(job, client) for client in clients], MAX_NAMED)
 
 
-def non_finite_loss(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
+def non_finite_loss(
+    spec: FederatedJobSpec, record: RoundRecord, title: Callable[[int], str] = "client {}".format
+) -> str | None:
     """Return which loss of a round is not finite. The training loss counts only if no loss was evaluated."""
     if not traits(spec).trains:  # such an algorithm judges its own fit
         return None
@@ -165,7 +167,7 @@ def non_finite_loss(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
         for evaluation in record.client_evaluations:
             name = _non_finite_name(evaluation.problem, evaluation.metrics, minimised)
             if name and evaluation.examples:
-                return f"the metric {name[:MAX_METRIC_NAME]} of client {evaluation.client}"
+                return f"the metric {name[:MAX_METRIC_NAME]} of {title(evaluation.client)}"
     has_evaluated_loss = minimised in metrics or any(map(is_loss, metrics))
     if has_evaluated_loss:
         return None

@@ -13,7 +13,7 @@ from fedjob_operator._api.resolve import min_clients
 from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import ConditionType, OnQuorumLoss
 from fedjob_operator._core.federation.projects import member_refusal
-from fedjob_operator._core.state.clients import client_group, has_external
+from fedjob_operator._core.state.clients import client_group, has_external, indexed_title, own_name
 from fedjob_operator._core.state.conditions import missing_clients, refusing_members
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import PodPhase, PodView, after
@@ -152,7 +152,9 @@ def _raised_in_round(context: Context) -> tuple[Reason, str] | None:
 
 
 def _client_label(context: Context, index: int) -> str:
-    """Return the name of a client in messages: its index, and its group if there are several."""
+    """Return the name of a client in messages: its site, or its index with its group if there are several."""
+    if own_name(context.job, index):
+        return indexed_title(context.job, index)
     group = f" ({client_group(context.job, index).name})" if len(context.spec.client_groups) > 1 else ""
     return f"client {index}{group}"
 

@@ -45,8 +45,26 @@ def site_name(job: FederatedJob, index: int) -> str:
 
 
 def client_title(job: FederatedJob, index: int) -> str:
-    """Return the title of a client in messages: the name of a member, or its index."""
-    return member_name(job, index) or f"client {index}"
+    """Return the title of a client in messages: the name of its site, or its index."""
+    return own_name(job, index) or f"client {index}"
+
+
+def indexed_title(job: FederatedJob, index: int) -> str:
+    """Return a title such as ``north (client 0)``, with the index that finds the client's pod and logs."""
+    name = own_name(job, index)
+    if name and not client_group(job, index).external:
+        return f"{name} (client {index})"
+    return client_title(job, index)
+
+
+def own_name(job: FederatedJob, index: int) -> str | None:
+    """Return the name of a member, or that of a client's group if it is one of several and has no other client."""
+    if name := member_name(job, index):
+        return name
+    if len(job.spec.client_groups) == 1:
+        return None
+    alone = (group.name for entry, group in groups_of(job) if entry.first == index and group_capacity(group) == 1)
+    return next(alone, None)
 
 
 def member_name(job: FederatedJob, index: int) -> str | None:
@@ -160,7 +178,7 @@ def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]
 def pod_title(job: FederatedJob, index: int) -> str:
     """Return the title of a client's pod in messages: that of the client, or the range of a host."""
     clients = pod_clients(job, index)
-    return client_title(job, index) if len(clients) == 1 else f"the host of clients {clients[0]} to {clients[-1]}"
+    return indexed_title(job, index) if len(clients) == 1 else f"the host of clients {clients[0]} to {clients[-1]}"
 
 
 def groups_of(job: FederatedJob) -> list[tuple[LayoutEntry, ClientGroup]]:

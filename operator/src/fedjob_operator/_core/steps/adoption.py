@@ -22,7 +22,7 @@ from fedjob_operator._api.status import (
 )
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after
 from fedjob_operator._core.diagnostics.status_warnings import non_finite_loss, with_warnings
-from fedjob_operator._core.state.clients import is_due
+from fedjob_operator._core.state.clients import client_title, is_due
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.budget import spent_after, with_restart_warning
 from fedjob_operator._core.steps.divergence import watched
@@ -47,9 +47,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     spec = context.spec
     metrics = usable_metrics(spec, record.metrics or {})
     problem = record.evaluation_problem or missing_objective(spec, record)
-    row = _recent_round(record, metrics).model_copy(
-        update={"evaluation_problem": problem, "not_finite": non_finite_loss(spec, record)}
-    )
+    not_finite = non_finite_loss(spec, record, lambda client: client_title(context.job, client))
+    row = _recent_round(record, metrics).model_copy(update={"evaluation_problem": problem, "not_finite": not_finite})
     earlier_warnings = with_restart_warning(spec, status.warnings or ())
     update: dict[str, object] = {
         "rounds": status.rounds.model_copy(update={"committed": record.round}),

@@ -35,7 +35,7 @@ from fedjob_operator._core.scheduling.replacements import with_overdue
 from fedjob_operator._core.scheduling.startup import await_model_url
 from fedjob_operator._core.state.actions import SendSeeds, WatchRound, task_key
 from fedjob_operator._core.state.clients import (
-    member_name,
+    own_name,
 )
 from fedjob_operator._core.state.conditions import departed_members, failed, progressing
 from fedjob_operator._core.state.context import Context, Step
@@ -217,8 +217,8 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
 
 def _awaited_clients(job: FederatedJob, pending: Sequence[int], since: datetime | None) -> str:
     """Name the first pending clients and the start of the wait. A duration would change the status in every pass."""
-    names = [member_name(job, index) or str(index) for index in sorted(pending)]
-    prefix = "" if member_name(job, min(pending)) else "client "
+    names = [own_name(job, index) or str(index) for index in sorted(pending)]
+    prefix = "" if own_name(job, min(pending)) else "client "
     start = f" since {since:%Y-%m-%dT%H:%M:%SZ}" if since else ""
     return prefix + shortened(names, MAX_NAMED) + start
 

@@ -277,7 +277,7 @@ def _safe_survey_warnings(warnings: Sequence[str], tiny_sites: Sequence[str]) ->
             affected.append(site)
             kept = [line for line in kept if not line.startswith(prefix)]
     if affected:
-        kept.append(f"{', '.join(affected)}: warnings that describe only a few rows are left out; see fedjob survey")
+        kept.append(f"{', '.join(affected)}: warnings that describe only a few rows are left out; see fedjob check")
     return kept
 
 
