@@ -80,8 +80,8 @@ def test_what_evaluate_fn_collected_in_a_finished_stage_is_there_after_a_resume(
     )
     write_app(tmp_path, COUNTING + main)
     (tmp_path / "mistake").touch()
-    run_app(tmp_path, code=1)
-    run_app(tmp_path, "--resume")
+    assert "fedjob resume run" in run_app(tmp_path, code=1)
+    assert fedjob("resume", "run", cwd=tmp_path).returncode == 0
     assert_as_in_flower(tmp_path)
 
 
