@@ -16,7 +16,7 @@ QUICK := -m "not slow"
 CELL := tests/contract/test_contract.py::test_a_cell_gives_what_undisturbed_processes_give
 REAL_JOBS := $(patsubst %,'$(CELL)[%]',Study-member-masked-undisturbed Boosting-host-plain-undisturbed Scaffold-host-plain-killed) \
   tests/integration/workloads/test_images_and_texts.py
-SUITES := test test-integration test-slow test-contract test-install test-stores test-adapters test-device test-lowest test-compile test-references test-r test-postgres test-wine test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-integration test-slow test-contract test-install test-stores test-manual test-adapters test-device test-lowest test-compile test-references test-r test-postgres test-wine test-api test-platforms test-chart e2e test-faults e2e-faults
 TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts torch_defaults torch_internals torch_steps torch_tensors vectorized_comparison \
   vectorized_refusals pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
 # These need libraries that the environment of test-lowest lacks.
@@ -90,7 +90,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-postgres test-wine test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-device test-torch test-refusals test-lowest test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-manual test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-postgres test-wine test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-device test-torch test-refusals test-lowest test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -117,6 +117,9 @@ test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run 
 
 test-stores: $(VENV)/.dev $(WEED) ## Run the tests of object stores on SeaweedFS (needs micromamba or conda, or WEED=PATH)
 	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/stores $(ARGS)
+
+test-manual: $(VENV)/.dev docs ## Check the manual's search, diagrams and width in a browser without a network (needs Chromium and npm)
+	$(BIN)/python -m pytest tests/manual $(ARGS)
 
 test-unit: $(VENV)/.dev ## Run the unit tests alone
 	$(PYTEST) -m "not slow" tests/unit $(ARGS)

@@ -37,7 +37,7 @@ jobs:
       - run: make lint
       - run: make types
       - run: make verify
-      - run: make docs
+      - run: make test-manual
       - run: make demo
       - run: make test-install
       - run: make test-stores

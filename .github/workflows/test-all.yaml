@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [test, test-integration, test-slow, test-contract, test-install, test-stores, test-adapters, test-device, test-lowest, test-compile,
+        suite: [test, test-integration, test-slow, test-contract, test-install, test-stores, test-manual, test-adapters, test-device, test-lowest, test-compile,
                 test-references, test-r, test-postgres, test-wine, test-api, test-platforms, test-chart, e2e, test-faults, e2e-faults]
     env:
       PYTHON: python3.11

@@ -119,7 +119,7 @@ def test_the_readme_links_to_every_section_of_the_manual():
 
 def test_the_navigation_has_every_page_once():
     navigation = (ROOT / "docs/mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:")[2]
-    listed = [path for path in re.findall(r": (\S+\.md)$", navigation, re.MULTILINE) if "repository/" not in path]
+    listed = [path for path in re.findall(r"[:-] (\S+\.md)$", navigation, re.MULTILINE) if "repository/" not in path]
     manual = ROOT / "docs"
     assert sorted(listed) == sorted(page.relative_to(manual).as_posix() for page in manual.rglob("*.md"))
 
@@ -140,4 +140,4 @@ def test_the_site_has_a_page_for_each_linked_file_of_the_repository(monkeypatch)
     assert b"](../contribute/terms.md)" in site["repository/ARCHITECTURE.md"]
     assert b"`(1 | .site)`" in site["studies/formulas.md"]
     navigation = (ROOT / "docs/mkdocs.yml").read_text(encoding="utf-8")
-    assert set(re.findall(r": (\S+\.md)$", navigation, re.MULTILINE)) - site.keys() == set()
+    assert set(re.findall(r"[:-] (\S+\.md)$", navigation, re.MULTILINE)) - site.keys() == set()

@@ -130,7 +130,7 @@ _JOINING: Final = OutputGroup[JobAtSite](
             name="`federation`, `catalogue`, `decision`",
             content=(
                 "In a federation, these carry your public key, the list of keys that you confirm, [what you "
-                "offer](agent.md#changing-your-policy), and your answer to each job."
+                "offer](policy.md), and your answer to each job."
             ),
             limits=(
                 "Apart from the offer in your policy, only a rounded number of rows comes from your file. They "
@@ -186,9 +186,9 @@ def _sample_counts(facts: JobAtSite) -> Iterator[str]:
 _SCREENING: Final = OutputGroup[JobAtSite](
     title="In a project",
     introduction=(
-        "In a project of three or more sites, the sites [screen each analysis](project-history.md) before any other "
+        "In a project of three or more sites, the sites [screen each analysis](projects.md) before any other "
         "sum leaves. These messages have the task `survey`. The sections below then apply with two differences: "
-        "your number of rows leaves only masked, and `minCell` [may count all sites together](project-rules.md)."
+        "your number of rows leaves only masked, and `minCell` [may count all sites together](projects.md)."
     ),
     name_heading="about",
     outputs=(
@@ -332,7 +332,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
             lines=_patient_counts,
         ),
         Output(
-            name="[titles and flags](../studies/survey.md#what-is-disclosed)",
+            name="[titles and flags](../studies/survey.md)",
             content=(
                 "For each column, the client sends its label or unit in the file, whether it seems to have codes "
                 "such as 999 for a missing value, and the first and last of a few codes such as 1 and 2. It also "
@@ -344,7 +344,8 @@ _SURVEY: Final = OutputGroup[JobAtSite](
         ),
         Output(
             name=(
-                "[your comparison with the totals](secure-tables.md#comparing-the-sites), only under secure aggregation"
+                "[your comparison with the totals](secure-aggregation.md#comparing-the-sites), only under secure "
+                "aggregation"
             ),
             content=(
                 "The client sends masked flags: for each column, whether it is mostly empty, constant, spelt "
@@ -429,7 +430,7 @@ _TRAINING: Final = OutputGroup[JobAtSite](
                 "The client sends the update, the number of examples, and metrics. With a listed algorithm, it "
                 "sends the values that `fedjob-client check` names. It also sends the round in which your [stored "
                 "state](../training/trainer.md) began, the names of settings that the trainer did not read, and "
-                "fixed words for [warnings](../training/jobs.md) or for a loss that is not finite."
+                "fixed words for [warnings](../reference/warnings.md) or for a loss that is not finite."
             ),
             limits="`report.metrics`, `allowSmallGroups`",
             lines=_update,
@@ -450,7 +451,7 @@ _TRAINING: Final = OutputGroup[JobAtSite](
             name="`evaluate`, with `training.localBaseline` and without secure aggregation",
             content=(
                 "The client sends [the metrics of a model trained on your data "
-                "alone](../studies/local-baseline.md#what-is-disclosed), with intervals, and the confusion "
+                "alone](../studies/local-baseline.md), with intervals, and the confusion "
                 "matrices and ROC curves of both that model and the shared one."
             ),
             limits="A policy file must have `report.localBaseline: true`. `report.metrics` and `minCell` apply.",
@@ -576,8 +577,8 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
         Output(
             name="`survey`, and each round",
             content=(
-                "The client sends [fingerprints](fingerprints.md#changed-data-or-code) of your files and of any "
-                "trainer or algorithm that is not built in, and whether the files have changed."
+                "The client sends [fingerprints](what-leaves.md#fingerprints-of-data-and-code) of your files and of "
+                "any trainer or algorithm that is not built in, and whether the files have changed."
             ),
             limits="With differential privacy, it sends nothing about the files.",
             lines=_fingerprints,
@@ -586,7 +587,7 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
             name="`join`, each round, and `evaluate`",
             content=(
                 "The client sends [the number of classes, checksums of their list, and a sketch or hash of the "
-                "base model](fingerprints.md#classes-and-base-model), if the trainer has any."
+                "base model](what-leaves.md#fingerprints-of-data-and-code), if the trainer has any."
             ),
             limits="It sends no names, and no hash of a single name among several.",
             lines=_model_signature,

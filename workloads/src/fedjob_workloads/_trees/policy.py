@@ -37,7 +37,7 @@ _OUTPUTS: Final = OutputGroup[ClientConfig](
         ),
         Output(
             name="each node of each tree",
-            content=f"The client sends {_HISTOGRAMS}. They [can show single rows](remaining-risks.md#boosted-trees).",
+            content=f"The client sends {_HISTOGRAMS}. They [can show single rows](what-leaves.md#boosted-trees).",
             limits="`minCell` does not limit them. A strict site demands secure aggregation, or `allowSmallGroups`.",
             lines=lambda _: [f"for each node of each tree, {_HISTOGRAMS}"],
         ),

@@ -79,7 +79,7 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
     Output(
         name="each further model of a plan",
         content="The client sends the same figures for that model's rows. Of Table 1, it sends the outcome by group.",
-        limits="Every model has to pass the rules, and [the models are compared](study-methods.md#plans).",
+        limits="Every model has to pass the rules, and [the models are compared](disclosure.md).",
         lines=_further_model,
     ),
     Output(
@@ -106,8 +106,8 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
             "of the fit and of the curves are weighted, and the errors need their derivatives."
         ),
         limits=(
-            "Each arm needs [an effective size](study-methods.md#propensity-weights) of `minCell`. The histogram "
-            "needs [consent to small groups](study-methods.md#groups-by-score)."
+            "Each arm needs [an effective size](disclosure.md) of `minCell`. The histogram "
+            "needs [consent to small groups](what-leaves.md#groups-by-score)."
         ),
         lines=_weights,
     ),
@@ -128,7 +128,7 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
             "secure aggregation does not hide your sums.**"
         ),
         limits=(
-            "`minCell` applies. The groups need [consent to small groups](study-methods.md#groups-by-score). "
+            "`minCell` applies. The groups need [consent to small groups](what-leaves.md#groups-by-score). "
             "`LeaveSiteOut` needs `allowSiteEstimates`."
         ),
         lines=_validation,

@@ -154,7 +154,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "at risk by group."
             ),
             limits=(
-                "This needs `allowEventTimes`, or [a wide `timeGrid`](../studies/survival.md#what-is-disclosed). "
+                "This needs `allowEventTimes`, or [a wide `timeGrid`](what-leaves.md#survival-analysis). "
                 "With neither setting, the report has no curves. The site refuses a job whose grid is too fine."
             ),
             lines=_curves,
