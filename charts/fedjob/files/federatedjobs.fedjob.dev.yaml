@@ -183,8 +183,7 @@ spec:
                     properties:
                       scheme:
                         description: IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt), ByLabel
-                          (each client has one label), QuantitySkew (sizes differ) or ByUser (each client has whole users,
-                          named by `parameters.user`).
+                          (whole classes for each client), QuantitySkew (sizes differ) or ByUser (whole users, named by `parameters.user`).
                         type: string
                         enum:
                         - IID
@@ -803,8 +802,8 @@ spec:
                           properties:
                             scheme:
                               description: IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt),
-                                ByLabel (each client has one label), QuantitySkew (sizes differ) or ByUser (each client has
-                                whole users, named by `parameters.user`).
+                                ByLabel (whole classes for each client), QuantitySkew (sizes differ) or ByUser (whole users,
+                                named by `parameters.user`).
                               type: string
                               enum:
                               - IID
@@ -1432,8 +1431,8 @@ spec:
                         properties:
                           scheme:
                             description: IID, Dirichlet (label proportions differ), Shards (sorted by label, cut and dealt),
-                              ByLabel (each client has one label), QuantitySkew (sizes differ) or ByUser (each client has
-                              whole users, named by `parameters.user`).
+                              ByLabel (whole classes for each client), QuantitySkew (sizes differ) or ByUser (whole users,
+                              named by `parameters.user`).
                             type: string
                             enum:
                             - IID
