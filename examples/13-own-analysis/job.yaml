@@ -4,7 +4,7 @@ kind: FederatedJob
 metadata: {name: own-analysis}
 spec:
   rounds: 20            # only a limit
-  model: {name: none}   # all rows, with their gaps
+  model: {name: none}   # all rows, with their missing values
   data: {name: table}
   strategy:
     name: Quantiles

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write the pictures and texts of two imaginary sites into the current folder. See docs/training/fine-tuning.md."""
+"""Write the images and texts of two imaginary sites into the current folder. See docs/training/fine-tuning.md."""
 
 import csv
 import json
@@ -9,7 +9,7 @@ from pathlib import Path
 from PIL import Image, ImageDraw
 
 SHAPES = {"north": {"Circle": 60, "Square": 60, "Triangle": 30}, "south": {"Square": 40, "Triangle": 80}}
-"""Pictures by site and class. The south has no circles."""
+"""Images by site and class. The south has no circles."""
 COMPLAINTS = {
     "yes": ["chest pain", "trouble breathing", "heavy bleeding", "a seizure", "sudden confusion"],
     "no": ["a mild rash", "a runny nose", "dry skin", "a question about a bill", "an old bruise"],

@@ -69,7 +69,7 @@ def test_pictures_become_a_folder_that_predicts_as_the_job_does(folder):
     assert "run it with: fedjob run job.yaml && fedjob report runs/job\n" in drafted
     assert "fedjob model pull --format pretrained --file tuned/ runs/job" in ran
     text = page_text(folder / "job-report.html")
-    for words in ("Classes of the training pictures", "Circle", "Accuracy by round", "3 classes, united by name"):
+    for words in ("Classes of the training images", "Circle", "Accuracy by round", "3 classes, united by name"):
         assert words in text
     assert "FedAvgM" in text
 

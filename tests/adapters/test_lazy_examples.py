@@ -47,7 +47,7 @@ def test_pictures_of_one_size_need_no_loader(tmp_path):
 
 
 def test_mixed_sizes_and_texts_ask_for_a_loader(tmp_path):
-    with pytest.raises(TrainerError, match="the pictures differ in size; to resize them, write make_loader"):
+    with pytest.raises(TrainerError, match="the images differ in size; to resize them, write make_loader"):
         trained(prepared("images", folders(tmp_path / "north")))
     with pytest.raises(TrainerError, match="has no tokenizer for texts; write make_loader"):
         trained(prepared("texts", jsonl(tmp_path / "a.jsonl", [{"text": "a"}] * 10)))

@@ -221,7 +221,7 @@ class ClientConfig(Message):
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For a model server of ``csv``: the columns of the model."""
     class_names: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
-    """For a model server of pictures or texts: the sites' spelling of the classes, by their keys."""
+    """For a model server of images or texts: the sites' spelling of the classes, by their keys."""
     hosts: int | None = Field(default=None, ge=1, le=100_000, exclude_if=is_absent)
     """For a host: the number of its clients. The other fields describe the first one."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)

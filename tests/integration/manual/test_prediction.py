@@ -37,7 +37,7 @@ def test_three_commands_give_a_model_and_say_how_it_was_made(tmp_path):
     page = html.unescape((folder / "prediction-report.html").read_text("utf-8"))
     for words in (
         "450 rows were held out",
-        "Gaps in BMI",
+        "Missing values in BMI",
         "--formula",
         f"fedjob {fedjob.__version__}",
         f"{low:.3f} to",

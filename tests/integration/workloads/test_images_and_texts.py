@@ -74,8 +74,8 @@ def test_a_site_without_a_class_learns_the_right_labels(tmp_path, privacy):
     parameters, more = ({"classes": [*COLOURS]}, {"privacy": privacy}) if privacy else ({}, {})
     status = status_of(tmp_path, job_of(tmp_path, "images", three_sites(tmp_path), parameters, **more))
     site, text = "at least one site" if privacy else "south", status.model_dump_json()
-    assert f"{site}: few or no pictures have the class blue" in text
-    assert f"{site}: 1 file cannot be read as a picture" in text
+    assert f"{site}: few or no images have the class blue" in text
+    assert f"{site}: 1 file cannot be read as an image" in text
     assert "meier" not in text + Folder(tmp_path / "run").rounds()[0].model_dump_json()
     assert status.best.value == 1
 

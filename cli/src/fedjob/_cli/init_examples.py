@@ -122,11 +122,11 @@ def _check(options: Mapping[str, Any]) -> None:
         raise UsageError(f"--{name} is for fine-tuning; name the examples of each site with --images or --texts")
     if "recode" in used:
         example = "--set 'spec.data.parameters.recode.COLUMN.values={OLD: NEW}'"
-        raise UsageError(f"--recode is not for pictures and texts; write {example}")
+        raise UsageError(f"--recode is not for images and texts; write {example}")
     if flag := _unexpected_flag(options, _FILE_OPTIONS):
-        raise UsageError(f"{flag} is not for pictures and texts; omit it, or set a field with --set")
+        raise UsageError(f"{flag} is not for images and texts; omit it, or set a field with --set")
     if options[IMAGES] and options["text"] is not None:
-        raise UsageError("--text names a column of --texts; omit it for pictures")
+        raise UsageError("--text names a column of --texts; omit it for images")
     if options["base"] is None:
         example = _example_base(options)
         raise UsageError(f"name the model to fine-tune, on the hub or in a folder, as in --base {example}")

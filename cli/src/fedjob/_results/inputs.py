@@ -124,7 +124,7 @@ def picture_files(paths: Iterable[Location]) -> Iterator[Location]:
         with file_errors(path, exit_code=EXIT_USAGE):
             images = sorted(_images_below(path, {path.resolve()}))
         if not images:
-            raise _unusable(path, "has no pictures, such as PNG or JPEG files; name another folder, or each file")
+            raise _unusable(path, "has no images, such as PNG or JPEG files; name another folder, or each file")
         yield from images
 
 

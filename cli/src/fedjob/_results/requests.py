@@ -47,7 +47,7 @@ def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[
         raise UsageError(f"this model prepares its inputs as in training; omit {needless}")
     if takes_images and (inputs.texts or file):
         wrong = option("--inputs" if file else "--text")
-        raise UsageError(f"this model takes pictures; use {option('--image')}, not {wrong}")
+        raise UsageError(f"this model takes images; use {option('--image')}, not {wrong}")
     if not takes_images and inputs.images:
         raise UsageError(f"this model takes texts; use {option('--text')}, not {option('--image')}")
     if file and inputs.texts:

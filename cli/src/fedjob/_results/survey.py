@@ -111,5 +111,5 @@ def _content(column: BySite) -> str:
     else:
         content = "too few numbers to describe"
     if any(summary.missing for summary in summaries):
-        content += "; has gaps"
+        content += "; has missing values"
     return content

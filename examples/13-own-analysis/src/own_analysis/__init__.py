@@ -87,7 +87,8 @@ class Quantiles(Analysis):
         quantiles = np.where(counts[:, None] > 0, self._point(state.arrays["upper"]), np.nan)
         rows = [(name, int(counts[at]), *quantiles[at]) for at, name in enumerate(self._groups(state))]
         columns = (self.by or "rows", "n", *(f"{100 * share:g} %" for share in self.probabilities))
-        method = f"Quantiles are rounded up to steps of {self.step:g}. Rows with a gap in these columns are left out."
+        method = f"Quantiles are rounded up to steps of {self.step:g}."
+        method += " Rows with a missing value in these columns are left out."
         return [Table(title=f"Quantiles of {self.column}", columns=columns, rows=rows), Text(title="Note", text=method)]
 
     @property

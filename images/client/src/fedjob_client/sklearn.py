@@ -176,7 +176,7 @@ def _arrays(estimator: Any) -> dict[str, Array]:
 
 def _rows(x: Array) -> Array:
     if isinstance(cast("object", x), LazyExamples):
-        raise TrainerError("SklearnTrainer needs numbers, not pictures or texts; compute features in its property data")
+        raise TrainerError("SklearnTrainer needs numbers, not images or texts; compute features in its property data")
     return x.reshape(len(x), -1)
 
 

@@ -426,7 +426,7 @@ class Report(Answer):
     local_baseline: LocalBaseline | None = Field(default=None, exclude_if=is_absent)
     """The comparison with the models that the sites have trained alone."""
     unit: str = Field(default="rows", exclude=True)
-    """The word for what the tables count: rows, pictures or texts."""
+    """The word for what the tables count: rows, images or texts."""
     time: str = Field(default="", exclude=True)
     """The name of the survival time."""
     predictor: str = Field(default="", exclude=True)

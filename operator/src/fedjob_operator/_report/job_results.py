@@ -25,7 +25,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation, preparation_of
-from fedjob_protocol._tables.summary import IMAGES, Basis, ColumnSummary, Kind, Level, TableSurvey
+from fedjob_protocol._tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.declaration import ModelTraits
 
@@ -139,11 +139,8 @@ class JobResults:
 
     @property
     def unit(self) -> str:
-        """The report's word for what it counts: rows, pictures or texts."""
-        kind = examples_kind(self.job)
-        if kind == IMAGES:
-            return "pictures"
-        return kind or "rows"
+        """The report's word for what it counts: rows, images or texts."""
+        return examples_kind(self.job) or "rows"
 
     @property
     def is_private(self) -> bool:

@@ -13,8 +13,11 @@ from fedjob_protocol._tables.summary import Outcome, SurveyedSite
 
 _NOTES_WITH_COUNTS: Final = (
     " rows without a label are left out",
-    " pictures without a label are left out",
+    " images without a label are left out",
     " texts without a label are left out",
+    " rows with missing values are left out",
+    # The stored surveys of version 0.3.0 and earlier have these words.
+    " pictures without a label are left out",
     " rows with gaps are left out",
 )
 

@@ -109,7 +109,8 @@ def auc_warnings(results: JobResults, metrics: Mapping[str, float]) -> Iterator[
     has_columns = bool(results.survey.sites) and not results.has_examples
     has_enough_rows = (results.final.evaluation_examples or 0) >= _MIN_ROWS_FOR_SUSPICION
     if has_columns and has_enough_rows and metrics.get("auc", 0) >= _SUSPICIOUS_AUC:
-        yield "the AUC is nearly perfect; check that no column, nor a gap in one, is known only after the outcome"
+        remedy = "check that no column, nor the fact that a value is missing, is known only after the outcome"
+        yield f"the AUC is nearly perfect; {remedy}"
 
 
 def patient_notes(results: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:

@@ -10,7 +10,7 @@ from typing import Final
 
 IMPUTATION: Final = (
     "multiple imputation is not supported, and each model uses its complete rows; compare it with a further model "
-    'without the incomplete column, or keep the gaps as a level, as in ifelse(is.na(stage), "unknown", stage)'
+    'without the incomplete column, or keep the missing values as a level, as in ifelse(is.na(stage), "unknown", stage)'
 )
 MATCHING: Final = (
     "matching is not supported, since pairs across sites would need single patients' values; weight the rows instead, "

@@ -367,7 +367,7 @@ def _check_tiling(placements: list[Placement], data_bytes: int) -> None:
     position = 0
     for placement in placements:
         if placement.begin != position:
-            kind = "overlaps the one before" if placement.begin < position else "leaves a gap"
+            kind = "overlaps the one before" if placement.begin < position else "leaves unused bytes before it"
             raise _malformed(
                 f"tensor {quote(placement.spec.name)} begins at {quote(placement.begin)}, not at {position}: it {kind}"
             )

@@ -235,7 +235,7 @@ def _file_summary(facts: JobAtSite) -> Iterator[str]:
 def _column_summaries(facts: JobAtSite) -> Iterator[str]:
     if facts.surveys_columns:
         columns = "each column in privacy.columns" if facts.privacy.secure_aggregation else "each column"
-        yield f"of {columns}: name, kind, gaps, and whether it gives the label away"
+        yield f"of {columns}: name, kind, missing values, and whether it gives the label away"
 
 
 def _number_summaries(facts: JobAtSite) -> Iterator[str]:
@@ -325,8 +325,8 @@ _SURVEY: Final = OutputGroup[JobAtSite](
             name="patients, with [`group`](disclosure.md#patients-with-several-rows)",
             content=(
                 "The client sends that it counts patients, and whether some have several rows. It also sends the "
-                "most rows per patient in any small group, such as those with a gap, rounded up to a power of "
-                "two."
+                "most rows per patient in any small group, such as those with a missing value, rounded up to a power "
+                "of two."
             ),
             limits="No id is sent. Wherever this page speaks of `minCell` rows, the client counts patients.",
             lines=_patient_counts,
@@ -356,7 +356,7 @@ _SURVEY: Final = OutputGroup[JobAtSite](
             lines=_comparison,
         ),
         Output(
-            name="pictures or texts",
+            name="images or texts",
             content=(
                 "The client sends the names of the classes with their numbers of examples, and the numbers of "
                 "files or rows that cannot be used."

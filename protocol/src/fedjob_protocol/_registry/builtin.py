@@ -319,7 +319,7 @@ TableClasses: TypeAlias = Annotated[
 
 
 class ExampleParameters(FileFormat):
-    """``data.parameters`` of pictures and texts."""
+    """``data.parameters`` of images and texts."""
 
     label: ColumnName = None
     """The column with the class. A table of images defaults to a name such as ``label``, or its only other column."""

@@ -94,11 +94,11 @@ class Flow(Answer):
     """The number of rows in the subset."""
     analysed: int
     missing: dict[Line, int]
-    """By variable: the eligible rows in which it has a gap. A row may count several times."""
+    """By variable: the eligible rows in which it is missing. A row may count several times."""
     joins_exclusions: bool = Field(default=False, exclude_if=is_absent)
     """True if a project withholds the size of the subset. All offered rows then count as `eligible`."""
     uncounted: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
-    """The variables whose gaps a project withholds."""
+    """The variables whose numbers of missing values a project withholds."""
     sites: int | None = Field(default=None, exclude_if=is_absent)
     """The number of sites with analysed rows, in a project, whose records have no site's number of rows."""
     by_client: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
@@ -139,7 +139,7 @@ class Group(Answer):
 
 
 class TableOne(Answer):
-    """Table 1, of the analysed rows. Those with a gap in ``by`` are in no group."""
+    """Table 1, of the analysed rows. Those with a missing value in ``by`` are in no group."""
 
     events: int | None = None
     groups: tuple[Group, ...] = ()

@@ -145,6 +145,8 @@ def _fitted(spec: TensorSpec, value: Any, what: str) -> Array:
     if array.ndim and np.asarray(value).dtype == bool:
         raise AlgorithmError(f"{what} has booleans, whose matrix product does not count; convert them to float first")
     if spec.dtype is DType.F64 and not (np.abs(array) <= LARGEST).all():
-        raise AlgorithmError(f"{what} is not finite, or above {LARGEST:.4g}; leave out gaps, or use larger units")
+        raise AlgorithmError(
+            f"{what} is not finite, or above {LARGEST:.4g}; leave out missing values, or use larger units"
+        )
     with np.errstate(over="ignore"):  # infinite values are refused later, when the update is added
         return array.astype(spec.dtype.numpy, copy=False)

@@ -20,7 +20,7 @@ def noun(design: Design) -> str:
     """Return the word for several examples."""
     if design.data_set is None:
         return "rows"
-    return "pictures" if design.data_set == IMAGES else "texts"
+    return "images" if design.data_set == IMAGES else "texts"
 
 
 def label_problem(sites: Sequence[SurveyedSite], *, are_apart: bool) -> str | None:
@@ -78,8 +78,8 @@ def warnings(sites: Sequence[SurveyedSite], *, are_apart: bool) -> Iterator[str]
 def _unusable(count: int, design: Design) -> str:
     if design.data_set == IMAGES:
         if count == 1:
-            return "1 file cannot be read as a picture, and is"
-        return f"{count} files cannot be read as pictures, and are"
+            return "1 file cannot be read as an image, and is"
+        return f"{count} files cannot be read as images, and are"
     if count == 1:
         return "1 example has no text or no answer, and is"
     return f"{count} examples have no text or no answer, and are"

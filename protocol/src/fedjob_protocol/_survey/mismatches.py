@@ -165,7 +165,10 @@ def _reading_notes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     # The report quotes these notes, so they hide small counts by the strictest site's limit, or by the default one.
     least = max(MIN_CELL, *(site.summary.min_cell for site in sites))
     for site in sites:
-        for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
+        for count, why in (
+            (site.summary.without_label, "without a label"),
+            (site.summary.incomplete, "with missing values"),
+        ):
             if count:
                 reported = count if count >= least else f"fewer than {least}"
                 yield f"{site.name}: {reported} {_examples.noun(site.summary.design)} {why} are left out"
@@ -359,7 +362,8 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
     fills_missing = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps
     masked = _sites_where(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)
     if masked and fills_missing and rules.has_many_gaps(missing, rows):
-        yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
+        problem = f"column {name} has numbers that are too rare to be told"
+        yield f"{masked}: {problem}; the mean that fills missing values lacks them"
     if rare := _sites_where(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
         if design.has_formula:
             yield f"{rare}: column {name} has values that are too rare to be named"

@@ -46,7 +46,7 @@ def own_faults(name: str, summary: SiteSummary, sites: Mapping[str, str]) -> Ite
 def missing_code(sites: str, name: str) -> str:
     """Describe a number that seems to be a code for a missing value."""
     problem = "has a number such as 9, 999 or -99 far from all its others"
-    return f"{sites}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
+    return f"{sites}: column {name} {problem}; if that stands for a missing value, {_AS_GAP}"
 
 
 def differences(name: str, values: str, sites: Mapping[str, str], lacking: int) -> Iterator[str]:
@@ -57,7 +57,7 @@ def differences(name: str, values: str, sites: Mapping[str, str], lacking: int) 
     if "spelling" in sites or no_site_has_all_values:
         yield f"column {name} has {values}; if some mean the same, spell them alike with {RECODE}"
     if "constant" in sites:
-        yield f"{sites['constant']}: column {name} is constant there; if its value stands for a gap, {_AS_GAP}"
+        yield f"{sites['constant']}: column {name} is constant there; if that is a code for a missing value, {_AS_GAP}"
 
 
 def other_codes(name: str, sites: Mapping[tuple[int, int], str]) -> str | None:
@@ -91,7 +91,7 @@ def missed_events(sites: str, name: str) -> str:
 def filled(flags: Mapping[str, Collection[str]]) -> Iterator[str]:
     """Describe the columns with many gaps that have no warning of their own, given the flags by column."""
     if names := [name for name, raised in flags.items() if Sign.FILLED in raised and "sparse" not in raised]:
-        problem = f"the gaps in {shortened(names, 10)} are filled with the mean or the most frequent value"
+        problem = f"the missing values in {shortened(names, 10)} are filled with the mean or the most frequent value"
         yield f"{problem}, which can bias every estimate; to fit the complete rows, use a formula, or missing: Drop"
 
 

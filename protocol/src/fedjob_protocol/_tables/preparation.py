@@ -34,9 +34,9 @@ class Feature(Answer):
     levels: tuple[Key, ...] | None = None
     """``None`` for a number. A column with fewer than two gives no input."""
     usual: Key | None = None
-    """The level that fills gaps."""
+    """The level that fills missing values."""
     mean: float = 0.0
-    """Fills gaps, and is subtracted."""
+    """Fills missing values, and is subtracted."""
     scale: float = Field(default=1.0, gt=0)
 
 
@@ -68,7 +68,8 @@ class Preparation(Answer):
     has_fixed_dispersion: bool = Field(default=False, exclude_if=is_absent)
     """True for an outcome of values whose variance follows from its mean, as that of counts does."""
     is_raw: bool = Field(default=False, exclude_if=is_absent)
-    """True for trees: each column is one input, a number in its unit or a position among the levels, and gaps stay."""
+    """True for trees: each column is one input, a number in its unit or a position among the levels.
+    Missing values are not filled."""
 
     def feature(self, column: str) -> Feature:
         """Return a column by its name, whatever its letter case and blanks; raise `ValueError` if the job has none."""

@@ -140,7 +140,8 @@ class Design(Answer):
     is_balanced: bool = False
     class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
     roles: dict[Literal["label", "time", "event"], Key] | None = Field(default=None, exclude_if=is_absent)
-    """Without a model: the columns that these parameters name. They are surveyed like all others, with their gaps."""
+    """Without a model: the columns that these parameters name. They are surveyed like all others, with their
+    missing values."""
     has_formula: bool = Field(default=False, exclude_if=is_absent)
     """True in a study. The survey then has only the columns that it uses, and the complete rows of its subset."""
     has_several_samples: bool = Field(default=False, exclude_if=is_absent)
@@ -148,7 +149,7 @@ class Design(Answer):
     data_set: Name | None = Field(default=None, exclude_if=is_absent)
     """`IMAGES` or `TEXTS`; ``None`` for a table. Texts without a label have the outcome `Outcome.NONE`."""
     window: tuple[float, float] | None = Field(default=None, exclude_if=is_absent)
-    """The stored values that become black and white in a picture with more than 8 bits."""
+    """The stored values that become black and white in an image with more than 8 bits."""
     clearance: Clearance | None = Field(default=None, exclude_if=is_absent)
     """Set in a project of three or more sites. Each site then announces 1 as its number of rows."""
 
@@ -181,7 +182,7 @@ class SiteSummary(Answer):
     incomplete: Count = 0
     """Rows that are left out by ``missing: Drop``."""
     unreadable: Count | None = Field(default=None, exclude_if=is_absent)
-    """Pictures that cannot be read, or examples without a text or an answer. They are left out."""
+    """Images that cannot be read, or examples without a text or an answer. They are left out."""
     min_cell: Count = MIN_CELL
     patient_rows: Count | None = Field(default=None, exclude_if=is_absent)
     """Set with ``group``; 0 if no patient has several rows. Else the rows that a report takes for one when it hides
@@ -207,7 +208,7 @@ class SiteSummary(Answer):
     unmatched: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
     """The names in ``ignore`` that the file lacks."""
     keeps_gaps: bool = Field(default=False, exclude_if=is_absent)
-    """True if the job's model takes gaps and categories as they are."""
+    """True if the job's model takes missing values and categories as they are."""
     label_guess: Literal["Site", "Survey"] | None = Field(default=None, exclude_if=is_absent)
     """The source of the choice between classes and values, if neither the model nor the job says."""
     sample: SampleCounts | None = Field(default=None, exclude_if=is_absent)

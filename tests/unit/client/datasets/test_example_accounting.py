@@ -64,7 +64,7 @@ def test_a_file_of_held_out_examples_needs_no_split(tmp_path):
         (ROWS, {"group": "ward"}, "a patient on both sides"),
         (ROWS, {"label": "stage"}, "another role"),
         (ROWS[:20], {}, "no usable example is held out"),
-        ([*ROWS, {"text": "a"}], {}, "line 34 has a gap"),
+        ([*ROWS, {"text": "a"}], {}, "line 34 has a missing value"),
         ([{"text": "a"}], {}, "no column 'stage' for the split"),
     ],
 )
@@ -160,7 +160,7 @@ def test_folders_that_seem_to_be_no_classes(tmp_path):
     assert "which may be the classes" in surveyed("images", [folds])[0].warnings[0]
     assert not surveyed("images", [folds], classes=["f1", "f2"])[0].warnings
     inverted = folders(tmp_path / "inverted", ["a/train", "a/test", "b/train", "b/test"])
-    assert "may train on test pictures" in surveyed("images", [inverted], classes=["a", "b"])[0].warnings[0]
+    assert "may train on test images" in surveyed("images", [inverted], classes=["a", "b"])[0].warnings[0]
     assert not surveyed("images", [folders(tmp_path / "patients", ["a/p1", "a/p2", "b/p3", "b/p4"])])[0].warnings
 
 

@@ -45,7 +45,7 @@ def test_a_site_without_a_class_has_the_numbers_of_all_and_is_named(tmp_path):
     assert colours(north.train) == set(enumerate(COLOURS.values()))
     assert colours(south.train) == {(1, COLOURS["green"]), (2, COLOURS["red"])}
     assert (south.num_classes, len(south.train), len(south.test), south.train.y.dtype) == (3, 24, 6, "int64")
-    assert [line.partition(";")[0] for line in survey.warnings] == ["south: few or no pictures have the class blue"]
+    assert [line.partition(";")[0] for line in survey.warnings] == ["south: few or no images have the class blue"]
     assert names(south.train).isdisjoint(names(south.test))
     assert pickle.loads(pickle.dumps(south.train.x))[0].size == south.train.x[0].size
 
@@ -57,7 +57,7 @@ def test_a_rare_class_fails_the_survey_unless_it_is_listed(tmp_path):
     assert "zebra" not in error
     survey, (data,) = surveyed("images", [tmp_path], classes=["zebra", *COLOURS], heldOut=0)
     assert (0, (9, 9, 9)) in colours(data.train)
-    assert "few or no pictures have the class zebra" in survey.warnings[0]
+    assert "few or no images have the class zebra" in survey.warnings[0]
     with pytest.raises(DataError, match=r"the folder 'zebra' is not in data.parameters.classes"):
         alone("images", tmp_path, classes=[*COLOURS])
 
@@ -76,10 +76,8 @@ def test_folders_as_people_have_them(tmp_path, caplog):
         (root / name).write_text("x")
     survey, (data,) = surveyed("images", [root], heldOut=0)
     assert (len(data.train), data.num_classes) == (48, 3)
-    assert survey.warnings == (
-        "north: 3 files cannot be read as pictures, and are left out; the site's log names which",
-    )
-    assert "north: fewer than 5 pictures without a label are left out" in survey.notes
+    assert survey.warnings == ("north: 3 files cannot be read as images, and are left out; the site's log names which",)
+    assert "north: fewer than 5 images without a label are left out" in survey.notes
     assert "meier" not in survey.model_dump_json()
     assert all(name in caplog.text for name in ("meier-cut.png", "meier-link.png", "meier.heic"))
 
@@ -104,9 +102,9 @@ def test_recode_renames_a_folder(tmp_path):
     ("files", "parameters", "message"),
     [
         (["1/meier.png", "01/meier.png"], {}, "two folders whose names mean the same class"),
-        (["meier.png"], {}, "has no folders with pictures"),
+        (["meier.png"], {}, "has no folders with images"),
         (["all/a/meier.png", "all/b/meier.png"], {}, "has only one folder"),
-        (["a/meier.png", "b/meier.png"], {"maxPixels": 11}, "a picture has 12 pixels, the limit is 11"),
+        (["a/meier.png", "b/meier.png"], {"maxPixels": 11}, "an image has 12 pixels, the limit is 11"),
         (["a/meier.png", "b/meier.png"], {"groupPattern": r"\d+"}, "finds no patient"),
         (["a/meier.png", "b/meier.png"], {"groupPattern": "("}, "is no regular expression"),
         (["a/meier.png", "b/meier.png"], {"groupPattern": "m.*r"}, "all examples have the same patient"),
@@ -185,7 +183,7 @@ def test_a_table_of_files_joins_a_site_with_folders(tmp_path, line):
     survey, (_, south) = surveyed("images", [root, table])
     assert colours(south.train) == set(enumerate(COLOURS.values()))
     assert len(south.train) + len(south.test) == 44
-    assert [line.partition(",")[0] for line in survey.warnings] == ["south: 1 file cannot be read as a picture"]
+    assert [line.partition(",")[0] for line in survey.warnings] == ["south: 1 file cannot be read as an image"]
 
 
 def test_a_column_of_patients_keeps_them_together_or_is_warned_of(tmp_path):
@@ -202,7 +200,7 @@ def test_a_column_of_patients_keeps_them_together_or_is_warned_of(tmp_path):
 def test_a_picture_that_goes_during_the_job_is_an_error_without_its_name(tmp_path):
     data = alone("images", folders(tmp_path), heldOut=0)
     (tmp_path / "blue/p0_0.png").unlink()
-    with pytest.raises(DataError, match=r"^data: a picture that was readable is missing") as raised:
+    with pytest.raises(DataError, match=r"^data: an image that was readable is missing") as raised:
         list(data.train.x)
     assert "p0" not in str(raised.value)
 
@@ -299,7 +297,7 @@ def test_the_clients_of_a_partition_decode_each_picture_once_and_count_the_unrea
 def test_a_partition_without_a_readable_picture_is_refused(tmp_path):
     for file in folders(tmp_path).rglob("*.png"):
         file.write_bytes(b"DICM")
-    with pytest.raises(DataError, match="no picture that can be read"):
+    with pytest.raises(DataError, match="no image that can be read"):
         divided_sites(tmp_path)
 
 
@@ -307,4 +305,4 @@ def test_a_partition_without_a_readable_picture_is_refused(tmp_path):
 def test_a_site_that_holds_out_too_few_for_metrics_is_named_before_round_1(tmp_path, share, warns):
     survey, (data,) = surveyed("images", [folders(tmp_path / "north")], heldOut=share)
     assert (0 < len(data.test) < 5) == warns
-    assert any("north: too few pictures are held out" in line for line in survey.warnings) == warns
+    assert any("north: too few images are held out" in line for line in survey.warnings) == warns

@@ -55,7 +55,7 @@ def test_the_size_defaults_to_the_data_set_size():
     assert parse_size(None, "mnist") == (28, 28, 1)
     assert parse_size("32x16", "mnist") == (32, 16, 1)
     assert parse_size("32x32x3", None) == (32, 32, 3)
-    with pytest.raises(ValueError, match="the size of the pictures of this trainer is not known"):
+    with pytest.raises(ValueError, match="the size of the images of this trainer is not known"):
         parse_size(None, None)
 
 

@@ -34,7 +34,7 @@ def test_test_rows_are_reserved_only_beside_validation_rows():
     assert split_of("train", "dev", "test").is_reserved.tolist() == [False, False, True]
 
 
-@pytest.mark.parametrize(("cell", "fault"), [("Miller", "an unknown word"), (" ", "a gap")])
+@pytest.mark.parametrize(("cell", "fault"), [("Miller", "an unknown word"), (" ", "a missing value")])
 def test_another_cell_is_refused_and_not_quoted(cell, fault):
     with pytest.raises(ColumnError, match=f"line 3 has {fault} in column 'part'") as caught:
         split_of("train", cell)

@@ -114,7 +114,7 @@ def test_with_unit_client_an_update_is_clipped_or_counts_as_zero(value, expected
         (AS_TABLE, {"privacy": privacy() | {"columns": [{"name": "marker"}]}}, "'marker' in numeric"),
         (AS_TABLE, {"privacy": privacy() | {"columns": [{"name": "age", "categories": ["1", "2"]}]}}, "categorical"),
         (AS_TABLE | {"classes": None}, {}, "has not fixed the outcome"),
-        (AS_TABLE | {"missing": "Drop"}, {}, "would tell the gaps"),
+        (AS_TABLE | {"missing": "Drop"}, {}, "would reveal how many values each column lacks"),
     ],
 )
 def test_a_site_refuses_jobs_without_noise_and_guesses_about_its_data(tmp_path, entry, changes, words):

@@ -164,7 +164,7 @@ def test_check_says_in_words_that_a_code_may_stand_for_a_gap(tmp_path):
     at = np.arange(160)
     member = Member(tmp_path, {"age": np.where(at < 20, 999, 30 + at % 41), "ill": at % 2})
     lines = disclosures(member.site, permitted(member.site, study("ill ~ age")), state=lambda: tmp_path)
-    assert [line.split()[0] for line in lines if "seems to stand for a gap" in line] == ["age:"]
+    assert [line.split()[0] for line in lines if "seems to stand for a missing value" in line] == ["age:"]
 
 
 def test_the_audit_log_says_what_masks_do_not_hide(tmp_path):

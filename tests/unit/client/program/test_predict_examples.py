@@ -78,9 +78,9 @@ async def test_each_picture_gets_its_class_as_the_sites_spell_it(tmp_path):
         found = await send(call, ("1.png", png(51)), ("1.png", png(255)))
         assert (found["outputs"], found["classes"]) == (["Dark", "light"], ["Dark", "light"])
         assert found["probabilities"][0] == pytest.approx([0.8, 0.2])
-        assert (await send(call, ("a.png", b"text")))["detail"].startswith("a.png is no picture")
+        assert (await send(call, ("a.png", b"text")))["detail"].startswith("a.png is not an image")
         assert "omit size" in (await send(call, ("1.png", png(0)), path="/predict?size=8x8"))["detail"]
-        assert "takes pictures as the files of a form" in (await ask(call, inputs=[[0.5]]))["detail"]
+        assert "takes images as the files of a form" in (await ask(call, inputs=[[0.5]]))["detail"]
         assert "no held-out examples here" in (await ask(call, samples=1))["detail"]
 
 

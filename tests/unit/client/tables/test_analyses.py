@@ -106,7 +106,7 @@ def test_a_wrong_use_of_a_column_names_the_remedy(use, message):
 @pytest.mark.parametrize(
     ("parameters", "message"),
     [
-        ({"missing": "Fill"}, "fills no gaps"),
+        ({"missing": "Fill"}, "fills no missing values"),
         ({"time": "Dose"}, "both time and event"),
         ({"positive": [1]}, "needs a column"),
         ({"label": "Arm", "positive": ["drugs"]}, "but positive is"),

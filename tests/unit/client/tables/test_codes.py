@@ -116,7 +116,7 @@ class TestEveryEntrance:
         ({"ill": np.where(ROW < 6, 9, ROW % 2)}, {"model": "linear"}, ["'ill' has a number such as 9"]),
         ({"ill": ["Yes", "No", "Not known"] * 40}, {}, ["such as Unknown"]),
         ({"ill": ["case", "control"] * 60}, {"positive": None, "classes": ["case", "control"]}, ["'control' counts"]),
-        ({"age": np.where(ROW % 5, ROW, np.nan)}, {}, ["the gaps in 'age' are filled"]),
+        ({"age": np.where(ROW % 5, ROW, np.nan)}, {}, ["the missing values in 'age' are filled"]),
         ({"age": np.where(ROW % 5, ROW, np.nan)}, {"missing": "Drop"}, []),
         ({"age": np.where(ROW % 40, ROW, np.nan)}, {}, []),
     ],

@@ -182,3 +182,10 @@ def test_the_curves_have_all_rows_and_no_small_step(counts):
 def test_the_methods_claim_one_intercept_unless_a_column_is_the_site(second, words):
     survey, preparation = pool([site("a", category([30]), [15, 15]), site("b", category(second), [15, 15])], "logistic")
     assert words in _intercepts(SimpleNamespace(survey=survey), preparation)
+
+
+@pytest.mark.parametrize(
+    "rows", ["rows with missing values", "images without a label", "rows with gaps", "pictures without a label"]
+)
+def test_notes_with_counts_are_dropped_also_in_the_words_of_released_versions(rows: str):
+    assert without_row_counts([f"a: 7 {rows} are left out"]) == ()

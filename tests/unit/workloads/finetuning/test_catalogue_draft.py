@@ -103,7 +103,7 @@ def test_other_kinds_of_data_are_refused():
         drafted(OFFERS | {"east": offer(format="texts")})
     with pytest.raises(DataError, match="needs the classes"):
         drafted(dict.fromkeys(OFFERS, offer(None)))
-    with pytest.raises(UsageError, match="needs pictures or texts"):
+    with pytest.raises(UsageError, match="needs images or texts"):
         drafted(dict.fromkeys(OFFERS, offer(format="table")))
     with pytest.raises(UsageError, match="to fine-tune a model on them"):
         draft_for(

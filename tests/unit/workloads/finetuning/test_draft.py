@@ -24,10 +24,10 @@ def folder(tmp_path):
     ("arguments", "message"),
     [
         ("--images north --texts a.jsonl --base a/b", "--images cannot be combined with --texts"),
-        ("--images north --table a.jsonl --base a/b", "--table is not for pictures and texts"),
+        ("--images north --table a.jsonl --base a/b", "--table is not for images and texts"),
         ("--images north --recode a:1=b --base a/b", "spec.data.parameters.recode.COLUMN"),
-        ("--images north --model mlp --base a/b", "--model is not for pictures and texts"),
-        ("--texts a.jsonl --time-grid 0 --base a/b", "--time-grid is not for pictures and texts"),
+        ("--images north --model mlp --base a/b", "--model is not for images and texts"),
+        ("--texts a.jsonl --time-grid 0 --base a/b", "--time-grid is not for images and texts"),
         ("--table a.jsonl --label y --text note", "--text is for fine-tuning"),
         ("--federation heart --images north --base a/b", "--images is not for fine-tuning in a federation"),
         ("--federation heart --lora", "name the model to fine-tune with --base"),

@@ -65,7 +65,7 @@ def test_a_folder_gives_its_visible_pictures_in_order(tmp_path):
     (tmp_path / "a/loop").symlink_to(tmp_path)
     assert [*picture_files([tmp_path])] == [tmp_path / "a/1.png", tmp_path / "b/2.JPG"]
     (tmp_path / "empty").mkdir()
-    with pytest.raises(UsageError, match="empty: has no pictures"):
+    with pytest.raises(UsageError, match="empty: has no images"):
         list(picture_files([tmp_path / "empty"]))
 
 
@@ -87,8 +87,8 @@ def test_a_language_model_continues_one_text_at_a_time():
 @pytest.mark.parametrize(
     ("model", "given", "message"),
     [
-        (("image-classifier", "images"), {"texts": ("a",)}, "takes pictures"),
-        (("image-classifier", "images"), {"inputs": Path("a.png")}, "takes pictures"),
+        (("image-classifier", "images"), {"texts": ("a",)}, "takes images"),
+        (("image-classifier", "images"), {"inputs": Path("a.png")}, "takes images"),
         (("image-classifier", "images"), {"images": (Path("absent.png"),)}, "absent.png: there is no such file"),
         (("image-classifier", "images"), {"image_size": "8x8"}, "prepares its inputs as in training"),
         (("text-classifier", "texts"), {"images": (Path("a.png"),)}, "takes texts"),

@@ -64,7 +64,7 @@ def test_columns_are_matched_by_name_and_an_unknown_category_is_a_gap(tmp_path):
     found = predict_rows(trainer, params, read_rows(None, {"new.csv": content}, {}, trainer.preparation))
     x = np.array([[0.5, 1], [0.5, np.nan], [0.5, np.nan], [np.nan, 0], [1e30, 0]])
     assert found["outputs"] == trainer.predict(params, x).tolist()
-    assert found["notes"] == ["column 'WARD': the model does not know 'roof', and uses a gap instead"]
+    assert found["notes"] == ["column 'WARD': the model does not know 'roof', and uses a missing value instead"]
 
 
 def test_a_warm_start_keeps_the_trees_and_refuses_other_models(tmp_path):

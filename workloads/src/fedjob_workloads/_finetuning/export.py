@@ -66,7 +66,7 @@ def write_pretrained(
             _swap(fresh, target, earlier=Path(scratch, "old"))
     if window := card.get("window"):  # the stored values that become black and white, as for CT images
         observer().notify(
-            "warning: transformers does not apply this model's window; read pictures with more than 8 bits with "
+            "warning: transformers does not apply this model's window; read images with more than 8 bits with "
             f"fedjob_client.data.picture_files.read_picture(path, window={window})"
         )
 

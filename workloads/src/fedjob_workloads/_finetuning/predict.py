@@ -94,9 +94,9 @@ def _images(path: Path, parameters: Mapping[str, Any], window: tuple[float, floa
         all_files = list(_visible_files(path))
         files = [file for file in all_files if file.suffix.lower() in SUFFIXES]
         if not files:
-            raise DataError(f"{path} has no pictures; name a picture, or a folder with some")
+            raise DataError(f"{path} has no images; name an image, or a folder with some")
         if len(files) < len(all_files):
-            notes.append(f"files that are left out, since they are no pictures: {len(all_files) - len(files)}")
+            notes.append(f"files that are left out, since they are not images: {len(all_files) - len(files)}")
     stated_parameters = set_parameters(parameters)
     max_pixels = stated_parameters.get("maxPixels")
     limit = {"max_pixels": max_pixels} if max_pixels else {}

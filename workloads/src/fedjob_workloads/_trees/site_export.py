@@ -32,7 +32,7 @@ from fedjob_workloads._trees.xgboost_format.features import FileColumn
 from fedjob_workloads._trees.xgboost_format.model import XGBOOST, as_xgboost
 
 _LACKS_RULES: Final = (
-    "the file lacks the rules of this site's policy for names, units and gaps; apply them to your table first"
+    "the file lacks the rules of this site's policy for names, units and missing values; apply them to your table first"
 )
 
 

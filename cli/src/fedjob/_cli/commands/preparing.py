@@ -295,7 +295,7 @@ def init_command(
 
             init_tables(file, options, cluster, force=force)
     else:
-        raise click.UsageError("--flower cannot be combined with the options for tables, pictures and texts")
+        raise click.UsageError("--flower cannot be combined with the options for tables, images and texts")
 
 
 def _check_project_options(used: set[str]) -> None:

@@ -293,7 +293,7 @@ class ReplicaStore(CheckpointStore):
             records = [record for record in peer.records(first).rounds if record.round <= last]
             are_consecutive = [record.round for record in records] == list(range(first, first + len(records)))
             if not records or not are_consecutive:
-                raise PeerError(f"the leader's round log has a gap at round {first}")
+                raise PeerError(f"the leader's round log is not continuous at round {first}")
             for record in records:
                 self.log.append(record)
 

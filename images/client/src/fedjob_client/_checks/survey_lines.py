@@ -13,9 +13,9 @@ from fedjob_protocol._survey.reader_warnings import reader_warnings
 from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Sign, SiteSummary
 
 _FLAGS: Final = {
-    Sign.MISSING_CODE: "that a number such as 999 seems to stand for a gap (if so, list it in missingValues)",
+    Sign.MISSING_CODE: "that a number such as 999 seems to stand for a missing value (if so, list it in missingValues)",
     Sign.PER_UNIT: "that its few whole numbers get one slope",
-    Sign.FILLED: "that its gaps are filled",
+    Sign.FILLED: "that its missing values are filled",
     Sign.TIME: "that it is the time of follow-up",
     Sign.UNUSED: "that it is empty and left out",
 }
@@ -27,7 +27,7 @@ def summary_lines(summary: SiteSummary) -> Iterator[str]:
     if has_images_or_texts:
         unusable = f"{summary.unreadable or 0} that cannot be used"
     else:
-        unusable = f"{summary.incomplete} dropped for gaps"
+        unusable = f"{summary.incomplete} dropped for missing values"
     left_out = f"{summary.without_label} without a label, {unusable}"
     yield f"  rows: {summary.rows} to train on, {summary.held_out} held out, {left_out}"
     yield from column_lines(summary)

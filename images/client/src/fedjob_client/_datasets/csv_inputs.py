@@ -52,7 +52,7 @@ def read_inputs(source: Path | bytes, model: CsvColumns, *, is_built_in: bool = 
 def read_form(files: Mapping[str, bytes], model: CsvColumns, *, is_built_in: bool) -> tuple[Array, list[str]]:
     """Return `read_inputs` of the one file of a request."""
     if len(files) != 1 or any(content.startswith(_IMAGE_SIGNATURES) for content in files.values()):
-        raise DataError("expected one table, or pictures with their size, such as ?size=28x28 or --image-size 28x28")
+        raise DataError("expected one table, or images with their size, such as ?size=28x28 or --image-size 28x28")
     ((name, content),) = files.items()
     with naming(name):
         return read_inputs(content, model, is_built_in=is_built_in)

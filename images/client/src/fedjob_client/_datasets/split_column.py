@@ -72,7 +72,7 @@ def given_split(key: str, cells: Sequence[str], source: str, line_of: Callable[[
     sides = {cell: side_of(cell) for cell in set(cells)}
     if None in sides.values():
         row = next(row for row, cell in enumerate(cells) if sides[cell] is None)
-        fault = "an unknown word" if cells[row].strip() else "a gap"
+        fault = "an unknown word" if cells[row].strip() else "a missing value"
         remedy = "write train, validation or test, or map the values with data.parameters.recode"
         problem = f"{fault} in column {key!r} (data.parameters.split); {remedy}"
         # The message that may leave the site lacks the column's name, which the site may withhold.

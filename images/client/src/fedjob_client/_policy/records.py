@@ -101,7 +101,7 @@ def _with_columns(demand: RecordDemand, by_site: Mapping[str, Any], offered: Map
         remedy = "its policy needs label, and classes, positive or the label in numeric"
         raise RefusedError(f"{RULE}: the site has not fixed the outcome of {demand.data}; {remedy}")
     if by_site.get("missing") == "Drop":
-        problem = "with missing: Drop, the number of rows would tell the gaps in each column"
+        problem = "with missing: Drop, the number of rows would reveal how many values each column lacks"
         raise RefusedError(f"{RULE}: {problem}; use Fill in the site's policy")
     numeric |= {key for key, terms in offered.items() if terms.kind is Kind.NUMBER}
     categorical |= {key for key, terms in offered.items() if terms.kind is Kind.CATEGORY}

@@ -46,7 +46,7 @@ def pictures_of(
     from fedjob_client.data.picture_files import read_picture  # noqa: PLC0415 - Pillow is optional
 
     if not files:
-        raise DataError("this model takes pictures as the files of a form, as in curl -F file=@cat.jpg")
+        raise DataError("this model takes images as the files of a form, as in curl -F file=@cat.jpg")
     limit = {"max_pixels": parameters["maxPixels"]} if parameters.get("maxPixels") else {}
 
     def read(row: int) -> Any:
@@ -137,12 +137,12 @@ def predict_samples(trainer: TableTrainer, params: Params, start: int, count: in
     try:
         test = trainer.dataset.test
     except DataError as error:
-        raise DataError(f"there are no held-out examples here ({error}); send pictures or texts") from error
+        raise DataError(f"there are no held-out examples here ({error}); send images or texts") from error
     # Folders are read class by class, so the first examples would all be of one.
     rows = np.random.default_rng(0).permutation(len(test))[start : start + count]
     if len(rows) == 0:
         if start == 0:
-            raise DataError("there are no held-out examples here; send pictures or texts")
+            raise DataError("there are no held-out examples here; send images or texts")
         return {"outputs": []}
     if classes := class_names(trainer):
         return predict_examples(trainer, params, test.x[rows]) | {"labels": [classes[at] for at in test.y[rows]]}

@@ -35,7 +35,7 @@ PREDICT_SECONDS: Final = 60.0
 """Longest time that a prediction waits for a running training."""
 
 Size: TypeAlias = tuple[int, int, int]
-"""Height, width and channels of a picture."""
+"""Height, width and channels of an image."""
 
 
 class PredictRequest(Message):
@@ -49,7 +49,7 @@ class PredictRequest(Message):
     samples: int | None = Field(default=None, ge=1, le=MAX_PREDICTED_SAMPLES)
     """Predict this many held-out examples, and return their ``labels``. Requires the client's token, if it has one."""
     start: int = Field(default=0, ge=0, le=MAX_PREDICTED_SAMPLES)
-    """For pictures and texts: leave out this many ``samples``, which earlier requests have predicted."""
+    """For images and texts: leave out this many ``samples``, which earlier requests have predicted."""
 
 
 class PredictAnswer(BaseModel):
@@ -64,7 +64,7 @@ class PredictAnswer(BaseModel):
     labels: list[Any] | None = None
     """True outputs of ``samples``."""
     classes: list[Any] | None = None
-    """For tables, pictures and texts: the labels, in the order of the probabilities."""
+    """For tables, images and texts: the labels, in the order of the probabilities."""
     inputs: list[Any] | None = None
     """For ``samples`` of a language model: the parts that it has continued."""
     notes: list[str] | None = None
@@ -74,7 +74,7 @@ class PredictAnswer(BaseModel):
 
 
 def pixel_rows(service: Service, request: Request, files: Mapping[str, bytes]) -> tuple[list[Any], Size]:
-    """Convert pictures to the inputs of the job's model, and return them with their size."""
+    """Convert images to the inputs of the job's model, and return them with their size."""
     data_name = None if service.loaded is None else service.loaded.config.data.name
     writing = WRITING.get(data_name or "")  # set for data sets of handwriting, such as MNIST
     is_inverted = None if writing else False  # None: by whether most of the image is light
@@ -141,7 +141,7 @@ def _predict_pixels(trainer: Trainer, params: Params, rows: Array, size: Size, n
         outputs = np.asarray(trainer.predict(params, planes))
     except Exception as error:
         raise DataError(
-            f"the model takes the pictures neither as an array of shape {planes.shape} ({one_line(error)}) nor as "
+            f"the model takes the images neither as an array of shape {planes.shape} ({one_line(error)}) nor as "
             f"flat rows ({refusal}); check height, width and channels of the size, as in 224x224x3"
         ) from error
     notes.append(

@@ -71,8 +71,8 @@ async def simple_train(request: Request) -> Response:
 async def predict(request: Request) -> Response:
     """Predict with the last model of the job, or of the last simple training.
 
-    Pictures can be sent as a form: ``curl -F file=@seven.png``. For custom trainers, add their size: ``?size=28x28``.
-    ``?invert=1`` swaps black and white; for digits, this is automatic if most of a picture is light.
+    Images can be sent as a form: ``curl -F file=@seven.png``. For custom trainers, add their size: ``?size=28x28``.
+    ``?invert=1`` swaps black and white; for digits, this is automatic if most of an image is light.
 
     A model of tables takes a file as it is, in the same way. So does a job with the data set ``images`` or ``texts``,
     which needs no size. For a table, ``?id=COLUMN`` returns the cells of that column as ``ids``.
@@ -118,7 +118,7 @@ async def predict(request: Request) -> Response:
 def _check_fields(wanted: PredictRequest, *, takes_images_or_texts: bool) -> None:
     may_have_start = takes_images_or_texts and wanted.samples
     if wanted.start and not may_have_start:
-        raise Refusal(ErrorCode.BAD_REQUEST, "start: only for samples of pictures and texts; remove it")
+        raise Refusal(ErrorCode.BAD_REQUEST, "start: only for samples of images and texts; remove it")
     has_inputs = wanted.inputs is not None
     has_samples = wanted.samples is not None
     if has_inputs == has_samples:

@@ -231,7 +231,7 @@ class ExampleTable(SiteTable):
         has_label = listing.label is not None
         numbers = np.flatnonzero(listing.is_usable & ~gaps(label))
         if not len(numbers):
-            wanted = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
+            wanted = "image that can be read" if self.config.name == IMAGES else "example with a text or an answer"
             if has_label:
                 wanted += " and a label"
             problem = f"no {wanted}; the site's log says more"
@@ -296,7 +296,7 @@ class ExampleTable(SiteTable):
         is_readable = ~np.isin(test.numbers, test_check.unreadable)
         test = replace(test, numbers=test.numbers[is_readable], table=test_check.told_in(test.table))
         if len(self.train.numbers) and not len(train.numbers):
-            problem = "a client's part has no picture that can be read to train on; the site's log says more"
+            problem = "a client's part has no image that can be read to train on; the site's log says more"
             raise ColumnError(f"{train.table.source}: {problem}", problem)
         return train, test, unreadable
 
@@ -361,11 +361,11 @@ def _stated_split(whole: ExampleRows, *, needs_held_out: bool) -> tuple[ExampleR
     is_held_out = listing.is_held_out[whole.numbers]
     train = replace(whole, numbers=whole.numbers[~is_held_out])
     test = replace(whole, numbers=whole.numbers[is_held_out])
-    problem = "the folder train, or the one beside it, has no picture that can be read in a class; see the site's log"
+    problem = "the folder train, or the one beside it, has no image that can be read in a class; see the site's log"
     if listing.is_reserved is not None:
         # A column states the split. If it has validation rows, its test rows are reserved, and the job leaves them out.
         if test.shares_group_with(train):
-            unit = "a patient" if listing.has_patients else "a picture"
+            unit = "a patient" if listing.has_patients else "an image"
             problem = (
                 f"data.parameters.split has {unit} on both sides, which makes metrics too good; correct its column"
             )

@@ -130,7 +130,7 @@ def substitutions(table: Table, preparation: Preparation, *, fills: bool = True)
         if OTHER in known:
             replacement = "the category of rare values"
         elif preparation.is_raw:
-            replacement = "a gap instead"
+            replacement = "a missing value instead"
         else:
             replacement = filler
         yield f"column {column.name!r}: the model does not know {shortened(unknown, 5)}, and uses {replacement}"

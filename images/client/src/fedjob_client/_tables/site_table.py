@@ -150,7 +150,7 @@ class SiteTable:
                 return int(gaps(train.table.columns[key]).sum())
 
             emptiest = max(required, key=missing_count, default=self.design.label)
-            problem = f"has no complete row to train on; most gaps are in column {emptiest!r}"
+            problem = f"has no complete row to train on; most missing values are in column {emptiest!r}"
             if required:
                 problem += "; list it in data.parameters.ignore, or use missing: Fill"
             raise ColumnError(f"{train.table.source}: {problem}", f"its table {problem}")

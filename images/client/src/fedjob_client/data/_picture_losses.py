@@ -31,15 +31,15 @@ class Loss(Enum):
     """A kind of lost content, with its warning."""
 
     GREY_LEVELS = (
-        f"some pictures with more than 8 bits keep fewer than {FEWEST_LEVELS} grey levels; set data.parameters.window "
+        f"some images with more than 8 bits keep fewer than {FEWEST_LEVELS} grey levels; set data.parameters.window "
         "to the stored values for black and white"
     )
     LOW_BITS = (
-        "some pictures have several channels of 16 bits, of which only the upper 8 are read, without a window; save "
+        "some images have several channels of 16 bits, of which only the upper 8 are read, without a window; save "
         "them with one grey channel, or scale them to 8 bits"
     )
     FRAMES = "some files have several frames or slices, of which only the first is used; save each as a file"
-    TRANSPARENCY = "some transparent pictures lose their content on a white background; save them without transparency"
+    TRANSPARENCY = "some transparent images lose their content on a white background; save them without transparency"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

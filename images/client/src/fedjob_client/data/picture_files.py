@@ -52,19 +52,19 @@ _WHITE_IS_ZERO: Final = 0
 
 
 class UnreadablePictureError(DataError):
-    """A file is missing, damaged, or no picture."""
+    """A file is missing, damaged, or not an image."""
 
 
 class TooManyPixelsError(DataError):
-    """A picture is beyond the limit."""
+    """An image is beyond the limit."""
 
 
 def read_picture(
     source: Path | bytes, *, max_pixels: int = MAX_PIXELS, window: Sequence[float] | None = None
 ) -> "Image":
-    """Return the first picture of a file, upright and in RGB, on white where it is transparent.
+    """Return the first image of a file, upright and in RGB, on white where it is transparent.
 
-    ``window`` has the stored values that become black and white in a grey picture with more than 8 bits.
+    ``window`` has the stored values that become black and white in a grey image with more than 8 bits.
 
     Raises:
         DataError: It cannot be read, or has too many pixels, which is seen before it is decoded. The message goes on
@@ -75,7 +75,7 @@ def read_picture(
 
 
 def check_picture(source: Path, max_pixels: int) -> int | None:
-    """Raise what `read_picture` would. Of a picture with 16 bits, return the lightest result."""
+    """Raise what `read_picture` would. Of an image with 16 bits, return the lightest result."""
     with _opened(source, max_pixels) as picture:
         converted = _upright_rgb(picture, window=None)
         has_16_bits = picture.mode.startswith("I")
@@ -118,7 +118,7 @@ def _is_grey_beyond_8_bits(picture: "Image") -> bool:
 
 
 def _has_16_bit_channels(picture: "Image") -> bool:
-    """Return whether a picture that is not yet decoded has 16 bits in each channel. Pillow keeps 8 of a colour."""
+    """Return whether an image that is not yet decoded has 16 bits in each channel. Pillow keeps 8 of a colour."""
     decoders = str(getattr(picture, "tile", ""))
     return re.search(r";16[BLN]", decoders) is not None
 
@@ -149,7 +149,7 @@ def _formats() -> tuple[str, ...]:
     try:
         from PIL import Image  # noqa: PLC0415 - optional
     except ImportError:
-        raise DataError("pictures need Pillow; install it with the extra [images], or: pip install pillow") from None
+        raise DataError("image files need Pillow; install it with the extra [images], or: pip install pillow") from None
     Image.init()
     return tuple(name for name in _FORMATS if name in Image.OPEN)
 
@@ -172,7 +172,7 @@ def _opened(source: Path | bytes, max_pixels: int) -> Iterator["Image"]:
     except (Image.DecompressionBombError, Image.DecompressionBombWarning):
         raise TooManyPixelsError(f"has more than {Image.MAX_IMAGE_PIXELS:,} pixels, {limit}") from None
     except UnidentifiedImageError:
-        raise UnreadablePictureError(f"is no picture in one of the formats {', '.join(formats)}") from None
+        raise UnreadablePictureError(f"is not an image in one of the formats {', '.join(formats)}") from None
     except Exception as error:  # noqa: BLE001 - the decoders raise many kinds for a damaged file
         cause = error.strerror if isinstance(error, OSError) else None
         raise UnreadablePictureError(f"cannot be read: {cause}" if cause else "is damaged or cut off") from None
@@ -208,7 +208,7 @@ def _upright_rgb(picture: "Image", window: Sequence[float] | None) -> "Image":
 
 
 def _transposition(picture: "Image") -> str | None:
-    """Return the transposition that makes a picture upright. Pillow's own function fails if other tags are odd."""
+    """Return the transposition that makes an image upright. Pillow's own function fails if other tags are odd."""
     try:
         orientation = picture.getexif().get(_ORIENTATION_TAG, 1)
         return _TRANSPOSITIONS.get(orientation)
@@ -217,7 +217,7 @@ def _transposition(picture: "Image") -> str | None:
 
 
 def _in_8_bits(picture: "Image", window: Sequence[float] | None) -> "Image":
-    """Scale by a window or by the range of the format, so that a dark picture stays darker than a light one."""
+    """Scale by a window or by the range of the format, so that a dark image stays darker than a light one."""
     from PIL import Image  # noqa: PLC0415
 
     values = np.asarray(picture)

@@ -33,7 +33,7 @@ class Pictures(torch.utils.data.Dataset[tuple[Any, Any]]):  # type: ignore[misc,
             raise TrainerError(f"the default make_loader has no tokenizer for texts; {_OWN_LOADER}")
         self._size = self._size or picture.size
         if picture.size != self._size:
-            raise TrainerError(f"the pictures differ in size; to resize them, {_OWN_LOADER}")
+            raise TrainerError(f"the images differ in size; to resize them, {_OWN_LOADER}")
         channels_last = torch.from_numpy(np.array(picture))
         channels_first = channels_last.permute(2, 0, 1).contiguous()
         return channels_first / 255, self._y[at]

@@ -23,7 +23,7 @@ def caveats(results: JobResults) -> Iterator[str]:
         return
     yield from held_out_rows(results)
     if filled := filled_columns(results, results.preparation):
-        yield f"Gaps in {shortened(filled, 8)} were filled with the mean or the most frequent category."
+        yield f"Missing values in {shortened(filled, 8)} were filled with the mean or the most frequent category."
     yield from limitations(results)
     has_differential_privacy = results.survey.basis is Basis.MANIFEST
     if not has_differential_privacy:  # a formula needs exact sums

@@ -27,7 +27,7 @@ def test_show_names_the_base_and_what_is_sent(site, announce, privacy):
     job = tuning("scans", {"classes": ["blue", "green", "red"]}, settings={"revision": COMMIT, "digest": DIGEST})
     assert announce(job, privacy=privacy) == "AwaitingApproval"
     text = site.show()
-    for part in (f"Base: {BASE}@{COMMIT}", "sort pictures into classes", "once the job is approved", "'red' in "):
+    for part in (f"Base: {BASE}@{COMMIT}", "sort images into classes", "once the job is approved", "'red' in "):
         assert part in text
     assert "The base was not downloaded" in text
     assert "repeat" not in text

@@ -47,7 +47,7 @@ def tuning_in_words(model: ModelConfig) -> Iterator[str]:
     if traits.generates_text:
         aim = "write texts like this site's"
     elif traits.data_set == IMAGES:
-        aim = "sort pictures into classes"
+        aim = "sort images into classes"
     else:
         aim = "sort texts into classes"
     yield f"It fine-tunes a pretrained model to {aim}."

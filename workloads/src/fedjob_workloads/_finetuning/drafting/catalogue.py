@@ -69,7 +69,7 @@ def _choose_model(name: str, data_sets: Mapping[str, OfferedDataSet]) -> str:
         raise DataError(f"{fact}; ask the sites to offer the same kind under one name")
     first = next(iter(data_sets.values()))
     if first.format not in (IMAGES, TEXTS):
-        raise UsageError(f"{fact}, but {option('--base')} needs pictures or texts; omit it, or name other data")
+        raise UsageError(f"{fact}, but {option('--base')} needs images or texts; omit it, or name other data")
     model, _ = chosen_model(first.format, has_label=first.label is not None)
     return model
 

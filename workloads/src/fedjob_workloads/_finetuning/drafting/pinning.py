@@ -29,7 +29,7 @@ ADAPTER_SHARE: Final = 0.1
 def chosen_model(data: str, *, has_label: bool) -> tuple[str, str]:
     """Return the model for ``images`` or ``texts``, and the reason for it."""
     if data == IMAGES:
-        return "image-classifier", "the examples are pictures"
+        return "image-classifier", "the examples are images"
     if has_label:
         return "text-classifier", "the texts have a label"
     return LANGUAGE_MODEL, f"no label is named; {option('--label')} classifies the texts instead"

@@ -83,7 +83,7 @@ class ImageClassifierTrainer(Classifier):
             kind = f"{self._size} pixels" if self._size else "mixed sizes"
             remedy = "remove model.parameters.imageSize" if self._size else "choose another base"
             raise SettingsError(
-                f"base {self.base.base}: does not take colour pictures of {kind} ({one_line(error)}); {remedy}"
+                f"base {self.base.base}: does not take colour images of {kind} ({one_line(error)}); {remedy}"
             ) from error
 
 

@@ -37,7 +37,7 @@ def _inputs(facts: StudyAtSite) -> Iterator[str]:
 
 
 def _census(_: StudyAtSite) -> Iterator[str]:
-    yield "the numbers of rows offered and used, of gaps in each variable, and of rows in each category"
+    yield "the numbers of rows offered and used, of missing values in each variable, and of rows in each category"
 
 
 def _table_one(facts: StudyAtSite) -> Iterator[str]:

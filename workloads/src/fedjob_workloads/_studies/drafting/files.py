@@ -156,7 +156,7 @@ def _rows_note(census: StudyResult) -> str:
     if outside := flow.offered - flow.eligible:
         losses.append(f"{outside} outside the subset")
     if incomplete := flow.eligible - flow.analysed:
-        losses.append(f"{incomplete} with a gap in {shortened(list(flow.missing), 5)}")
+        losses.append(f"{incomplete} with a missing value in {shortened(list(flow.missing), 5)}")
     if not losses:
         return f"all {flow.analysed} rows are analysed"
     return f"{flow.analysed} of {flow.offered} rows are analysed; left out: {', and '.join(losses)}"

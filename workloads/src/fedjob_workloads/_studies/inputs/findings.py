@@ -43,7 +43,7 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
         warnings += _input_warnings(study_input, position, sites)
         if where := sites.get(share_flag(position)):
             problem = f"the subset {study_input.name} keeps a very different share of the rows than at the other sites"
-            warnings.append(f"{where}: {problem}; check the units, codes and gaps of its columns there")
+            warnings.append(f"{where}: {problem}; check the units, codes and missing values of its columns there")
         if withholding := sites.get(flag_name(position, InputFlag.WITHHELD)):
             reason = "the site has too few patients for quartiles, or its policy allows none"
             notes.append(f"{withholding}: the numbers of {_subject(study_input)} are not compared: {reason}")
@@ -52,7 +52,9 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
             [repr(study_input.name) for study_input in inputs if study_input.kind is InputKind.SUBSET_COLUMN], 8
         )
         problem = "the subset keeps a very different share of the rows than at the other sites"
-        warnings.append(f"{sites[OTHER_SHARE]}: {problem}; check the units, codes and gaps of {columns} there")
+        warnings.append(
+            f"{sites[OTHER_SHARE]}: {problem}; check the units, codes and missing values of {columns} there"
+        )
     return Findings(warnings=[*dict.fromkeys(warnings)], notes=[*dict.fromkeys(notes)])
 
 
@@ -65,9 +67,9 @@ def _input_warnings(study_input: StudyInput, position: int, sites: Mapping[str, 
         yield _warnings.missing_code(where, name)
     if where := sites_with(InputFlag.PLACEHOLDER_DATE):
         problem = "has a date such as 1900-01-01 or 9999-12-31 that stands out from all its others"
-        yield f"{where}: column {name} {problem}; if that stands for a gap, {_AS_GAP}"
+        yield f"{where}: column {name} {problem}; if that stands for a missing value, {_AS_GAP}"
     if where := sites_with(InputFlag.CONSTANT):
-        yield f"{where}: column {name} is constant there; if its value stands for a gap, {_AS_GAP}"
+        yield f"{where}: column {name} is constant there; if that is a code for a missing value, {_AS_GAP}"
     if sites_with(InputFlag.CENSORED_CODES):
         yield competing_events(study_input.name)
     codings = {}

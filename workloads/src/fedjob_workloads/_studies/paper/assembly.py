@@ -286,7 +286,7 @@ def _notes_on_rows_without_arm(result: StudyResult, arms: ArmTable, min_count: i
     ungrouped = result.flow.analysed - sum(group.rows for group in baseline.groups)
     if not baseline.groups or not ungrouped:
         return
-    note = f"rows with a gap in {arms.by} count in the model and the totals, but in no group"
+    note = f"rows with a missing value in {arms.by} count in the model and the totals, but in no group"
     if ungrouped < min_count:
         note += "; they are few, which hides a group unless the subset leaves them out"
     yield note

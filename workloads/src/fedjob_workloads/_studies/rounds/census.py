@@ -102,7 +102,7 @@ class Census:
         required = len(self.selection.required)
         variables = len(self.selection.variables)
         sums = {
-            "rows": Sum(3, about="the numbers of rows in the file, in the subset, and without gaps"),
+            "rows": Sum(3, about="the numbers of rows in the file, in the subset, and without missing values"),
             "partial": Sum(about="whether some rows of the file are held out"),
             "gaps": Sum((2, required), about="for each variable, the rows in which it is missing or undefined"),
             "kinds": Sum((3, variables), about="whether each variable has categories, yes and no, or dates"),

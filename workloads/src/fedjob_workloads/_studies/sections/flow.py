@@ -41,7 +41,9 @@ class FlowSection(Section):
             raise FormulaError("no complete row is in the subset; use fewer columns, or a wider subset")
         if not self.view.rows:
             variable = self._most_missing
-            raise FormulaError(f"no row is complete; most gaps are in {variable}, so leave that out or correct it")
+            raise FormulaError(
+                f"no row is complete; most missing values are in {variable}, so leave that out or correct it"
+            )
         return {}
 
     @property
@@ -73,12 +75,12 @@ class FlowSection(Section):
         yield from self._event_warnings()
         yield from survival_warnings(view)
         if not self._selects_sites:
-            yield from self._empty_sites("check the codes, units and gaps there")
+            yield from self._empty_sites("check the codes, units and missing values there")
         if view.counts["partial"]:
             yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
         if flow.analysed < MIN_COMPLETE_SHARE * flow.eligible and not flow.joins_exclusions:
             above_all = "" if flow.uncounted else f", above all in {self._most_missing}"
-            yield f"most rows are left out for their gaps{above_all}; the rest may not be typical"
+            yield f"most rows are left out because of missing values{above_all}; the rest may not be typical"
         yield from self._unexpected_exclusions()
 
     @override
@@ -87,9 +89,9 @@ class FlowSection(Section):
         if self._selects_sites:
             yield from self._empty_sites("it selects sites by name")
         if flow.joins_exclusions:
-            yield f"rows outside the subset and rows with gaps are counted together, since {withheld.CAUSE}"
+            yield f"rows outside the subset and rows with missing values are counted together, since {withheld.CAUSE}"
         elif flow.uncounted:
-            yield f"the gaps in {shortened(flow.uncounted, 10)} are not counted, since {withheld.CAUSE}"
+            yield f"the missing values in {shortened(flow.uncounted, 10)} are not counted, since {withheld.CAUSE}"
 
     @property
     def _selects_sites(self) -> bool:
@@ -115,7 +117,7 @@ class FlowSection(Section):
                 yield f"{node.text} is undefined for some values, so their rows are left out, as in R; check its range"
             elif missing and node.key not in used:
                 remedy = "to keep them, list the column in data.parameters.ignore instead"
-                yield f"{node.text} is subtracted, but rows with a gap in it are left out, as in R; {remedy}"
+                yield f"{node.text} is subtracted, but rows with a missing value in it are left out, as in R; {remedy}"
 
     @property
     def flow(self) -> Flow:

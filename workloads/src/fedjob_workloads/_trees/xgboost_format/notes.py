@@ -48,11 +48,11 @@ def _category_notes(categories: Mapping[str, Sequence[Any]]) -> Iterator[str]:
     if beyond_ascii:
         yield (
             f"XGBoost 3.2 cannot match the categories of {shortened(beyond_ascii, 10)}, which have letters beyond "
-            "ASCII; pass the codes of all categories in a NumPy array, with NaN or -1 for gaps"
+            "ASCII; pass the codes of all categories in a NumPy array, with NaN or -1 for missing values"
         )
     for name, values in categories.items():
         if misread := _MISSING_IN_PANDAS.intersection(values):
             yield (
-                f"{min(misread)!r} is a category of {name}, but pandas reads it as a gap; "
+                f"{min(misread)!r} is a category of {name}, but pandas reads it as a missing value; "
                 "read your table with keep_default_na=False and na_values=['']"
             )

@@ -88,7 +88,7 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     kept = [path for path in paths if _suffix(path) not in _OTHER_SUFFIXES]
     notes = []
     if len(kept) < len(paths):
-        notes.append("files such as .txt and .json are not taken for pictures")
+        notes.append("files such as .txt and .json are not taken for images")
     path_parts = [path.split("/") for path in sorted(kept, key=composed)]
     tops = {parts[0] for parts in path_parts if len(parts) > 1}
     candidates = [top for top in sorted(tops) if value_key(top) not in classes]  # for the folders of a split
@@ -166,7 +166,7 @@ def _subfolders(files: list[ImageFile], depth: int) -> list[set[str]]:
 def _ignored_split(subfolders: list[set[str]]) -> Iterator[str]:
     sides = {side_of(name) for names in subfolders for name in names} - {None}
     if Side.TRAINING in sides and len(sides) > 1:
-        problem = "folders such as train and test are within the classes, so the job may train on test pictures"
+        problem = "folders such as train and test are within the classes, so the job may train on test images"
         yield f"{problem}; put the classes into these folders instead"
 
 
@@ -182,7 +182,7 @@ def _classes_below(root: Path, subfolders: list[set[str]]) -> Iterator[str]:
 
 def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str]:
     """Yield the visible files. Links are followed, but not to a folder that contains them."""
-    check_limit(depth, _MAX_DEPTH, "levels of folders", "move the pictures up")
+    check_limit(depth, _MAX_DEPTH, "levels of folders", "move the images up")
     try:
         with os.scandir(folder) as listed:
             entries = [entry for entry in listed if entry.name[0] != "." and entry.name.lower() not in _SYSTEM_FILES]
@@ -218,7 +218,7 @@ def _split_tops(
         return {}
     if held_out is None:
         return {train: False}
-    notes.append(f"the pictures in the folder {held_out.lower()} are held out (data.parameters.testPath)")
+    notes.append(f"the images in the folder {held_out.lower()} are held out (data.parameters.testPath)")
     return {held_out: False} if only_held_out else {train: False, held_out: True}
 
 
@@ -234,7 +234,7 @@ def _check_classes(root: Path, files: list[ImageFile], depth: int, classes: froz
     nested_length = depth + 3  # the parts of class/subfolder/file
     labelled = [(file.path.split("/")[:nested_length], file.label) for file in files if file.label]
     if not labelled:
-        problem = "has no folders with pictures; give each class a folder, or name a table of files and labels"
+        problem = "has no folders with images; give each class a folder, or name a table of files and labels"
         raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     names: dict[tuple[str, ...], str] = {}
     for parent, name in dict.fromkeys((tuple(parts[:depth]), label) for parts, label in labelled):

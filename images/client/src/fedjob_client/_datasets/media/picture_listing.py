@@ -72,7 +72,7 @@ class _Pictures:
         except DataError as error:
             _log.error("%s: %s", path, error)
             remedy = "leave the files as they are while a job runs"
-            raise ColumnError(f"data: a picture that was readable {error}; {_IN_LOG}; {remedy}") from None
+            raise ColumnError(f"data: an image that was readable {error}; {_IN_LOG}; {remedy}") from None
 
 
 def list_pictures(
@@ -126,7 +126,7 @@ def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -
         problem = "a folder has no column for data.parameters.group; find the patient in the paths with groupPattern"
         raise ColumnError(f"{path}: {problem}", problem)
     if settings.user is not None:
-        problem = "a folder has no column for data.parameters.user; list the pictures in a table, or use groupPattern"
+        problem = "a folder has no column for data.parameters.user; list the images in a table, or use groupPattern"
         raise ColumnError(f"{path}: {problem}", problem)
     named = range(settings.classes) if isinstance(settings.classes, int) else settings.classes or ()
     folder = list_folder(path, only_held_out=only_held_out, classes=frozenset(map(value_key, named)))
@@ -174,7 +174,7 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
         patients.append(patient or "")
     if "" in patients:
         _log.warning("%s: groupPattern finds no patient in %r", source, paths[patients.index("")])
-        problem = "data.parameters.groupPattern finds no patient in the path of a picture"
+        problem = "data.parameters.groupPattern finds no patient in the path of an image"
         problem += f"; {_IN_LOG}; correct the pattern, or rename the file"
         raise ColumnError(f"{source}: {problem}", problem)
     return keys_of(map(value_key, patients))
@@ -224,7 +224,7 @@ def _log_losses(source: str, pictures: _Pictures, lossy: Mapping[int, Conversion
     if not lossy:
         return
     names = shortened([text_of(pictures.paths[row]) for row in lossy], 20)
-    _log.info("%s: %d pictures lose content when they are converted: %s", source, len(lossy), names)
+    _log.info("%s: %d images lose content when they are converted: %s", source, len(lossy), names)
     if value_range := usual_range([*lossy.values()]):
         _log.info("%s: %s", source, value_range)
 
@@ -238,5 +238,5 @@ def _check(source: str, pictures: _Pictures, row: int) -> str | Conversion:
         return str(error)
     except TooManyPixelsError as error:
         _log.warning("%s %s", text_of(path), error)
-        public = f"a picture has more than {pictures.max_pixels:,} pixels (data.parameters.maxPixels); {_IN_LOG}"
-        raise ColumnError(f"{source}: a picture {error}; {_IN_LOG}", public) from None
+        public = f"an image has more than {pictures.max_pixels:,} pixels (data.parameters.maxPixels); {_IN_LOG}"
+        raise ColumnError(f"{source}: an image {error}; {_IN_LOG}", public) from None

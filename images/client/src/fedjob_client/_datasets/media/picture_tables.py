@@ -41,7 +41,7 @@ def columns_of(records: Records, settings: ImagesParameters) -> tuple[str, str, 
     elif len(candidates := _file_columns(records)) == 1:
         file = candidates[0]
     else:
-        raise records.lacks("that alone has the paths of pictures", "name it in data.parameters.file")
+        raise records.lacks("that alone has the paths of images", "name it in data.parameters.file")
     user = None if settings.user is None else records.key(settings.user, "user")
     split = records.split_key(is_optional=True)
     others = [key for key in records.keys if key not in (file, group, user, split)]
@@ -91,7 +91,7 @@ def locate(table: Path, names: Sequence[str]) -> tuple[Path, list[str]]:
         named_like_table = [folder for folder in folders if folder.name == table.stem]  # train/ for train.csv
         folders = named_like_table or folders
     if len(folders) != 1:
-        problem = "names pictures that several folders have" if folders else "names no picture that exists"
+        problem = "names images that several folders have" if folders else "names no image that exists"
         problem += "; write each path from the table's folder, or correct data.parameters.file"
         raise ColumnError(f"{table}: {problem}", f"its table {problem}")
     (root,) = folders

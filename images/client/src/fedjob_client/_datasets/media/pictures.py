@@ -58,7 +58,7 @@ def read_pictures(
     try:
         from PIL import Image, ImageOps, UnidentifiedImageError  # noqa: PLC0415 - optional
     except ImportError:
-        message = "pictures need Pillow, from the extra [images]: pip install pillow, or pass the pixels as inputs"
+        message = "image files need Pillow, from the extra [images]: pip install pillow, or pass the pixels as inputs"
         raise ValueError(message) from None
     height, width, channels = size
     rows = []
@@ -114,7 +114,7 @@ def parse_size(text: str | None, data_name: str | None) -> tuple[int, int, int]:
         if (known := IMAGE_SIZES.get(data_name or "")) is not None:
             return known
         remedy = "give height, width and channels, as in ?size=224x224x3 or --image-size 224x224x3"
-        raise ValueError(f"the size of the pictures of {data_name or 'this trainer'} is not known; {remedy}")
+        raise ValueError(f"the size of the images of {data_name or 'this trainer'} is not known; {remedy}")
     parts = text.lower().split("x")
     if len(parts) == 2:
         parts.append("1")  # grey

@@ -163,7 +163,9 @@ class Columns:
         elif re.match(r"[>≥]=? *[-+.,]*\d", cell):
             rule = f"{grid.advice(place, 'above: Limit')} for the limit (or Missing)"
         else:
-            rule = f"{grid.advice(place, f'values: {{{cell!r}: NUMBER}}')}, or {{missing: [{cell!r}]}} for a gap"
+            rule = (
+                f"{grid.advice(place, f'values: {{{cell!r}: NUMBER}}')}, or {{missing: [{cell!r}]}} for a missing value"
+            )
         may_be_subheader = row == 0 and grid.header
         if may_be_subheader:
             rule += ", or subheader: 1 if the row is no example"

@@ -99,7 +99,7 @@ def _problem(grid: Grid, place: int, cell: str, rule: ColumnRule) -> str:
     if may_lack_century and any(not np.isnan(_days(cell, order, with_century)) for order in _ORDERS):
         advice = grid.advice(place, "dates: DMY, lastYear: 2030")
         return f"has no century; {advice}, with its order (DMY, MDY or YMD) and the latest year that it may have"
-    gap = f"if it means a gap, {grid.advice(place, 'missing: [VALUE]')}"
+    gap = f"if it means a missing value, {grid.advice(place, 'missing: [VALUE]')}"
     if _SERIAL.fullmatch(cell):
         return f"is a number; if it is a date, {grid.advice(place, 'dates: Excel')}, R, SAS, SPSS, Stata or Unix; {gap}"
     return f"is no date, or has another order than the column's other dates; correct it, or {gap}"

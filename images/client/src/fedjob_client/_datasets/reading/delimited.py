@@ -215,7 +215,9 @@ def _wrong_width(line: int, cells: Sequence[str], layout: Layout, width: int, de
     place = min(len(cells), width - 1)
     column = repr(layout.names[place].strip()[:40]) if layout.names else place
     if len(cells) < width:
-        return f"{fault}: it ends before column {column}; write an empty cell for each gap, or delete the line"
+        return (
+            f"{fault}: it ends before column {column}; write an empty cell for each missing value, or delete the line"
+        )
     remedy = f"put cells that contain {delimiter!r} in quotes, or name all columns"
     return f"{fault}: it goes on after column {column}; {remedy}"
 

@@ -105,7 +105,7 @@ class Numerals:
         """Note that cells which are not empty were taken for gaps."""
         if self._guesses_gaps:
             self._notes.append(
-                "the usual spellings of a missing value are taken for gaps (data.parameters.missingValues)"
+                "the usual spellings of a missing value are read as missing (data.parameters.missingValues)"
             )
 
     @cached_property

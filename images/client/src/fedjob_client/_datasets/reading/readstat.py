@@ -87,7 +87,7 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
     if not any(map(len, cells.values())):
         raise DataError("has no example")
     if metadata.missing_ranges:
-        notes.append("the codes that the file declares as missing are gaps")
+        notes.append("the codes that the file declares as missing are read as missing values")
     catalog = _catalog(path, encoding) if form == "sas7bdat" else {}
     described = [_described(name, column, metadata, program, catalog) for name, column in cells.items()]
     columns, facts = zip(*described, strict=True)

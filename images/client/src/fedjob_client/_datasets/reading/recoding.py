@@ -170,7 +170,9 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
     values = [old if value is None else _cell(value, cells) for old, value in zip(kept, replacements, strict=True)]
     notes = facts.notes
     if uses_labels and not is_labelled and not unreplaced.isdisjoint(labels):
-        notes += ("has labels for only some values, so its codes are used; list those that mean a gap as missing",)
+        notes += (
+            "has labels for only some values, so its codes are used; list any codes for a missing value under missing",
+        )
     return grid.changed(place, cells_of(values, settings).take(codes), is_labelled=is_labelled, notes=notes)
 
 

@@ -159,7 +159,7 @@ def _fill_merged(rows: _Rows, markup: Markup, most_cells: int) -> list[str]:
         if below:
             notes.add("a cell that is merged over several rows counts for each of them")
         if right > left:
-            notes.add("a cell that is merged over several columns counts for the first; the others have gaps")
+            notes.add("a cell that is merged over several columns counts for the first; the others have missing values")
     return sorted(notes)
 
 

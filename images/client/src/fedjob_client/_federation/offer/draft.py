@@ -61,7 +61,7 @@ require: {{}}
 # Columns that are not in `offer` do not exist for jobs. The draft leaves out identifiers, dates and text.
 # The coordinator sees the name, kind, unit and categories of each column, and your file has to fit them.
 # `allowRare` accepts further values that fewer than minCell patients have, without naming them.
-# Of pictures and texts, jobs use only the columns that the entry names, and the coordinator sees label and classes.
+# Of images and texts, jobs use only the columns that the entry names, and the coordinator sees label and classes.
 # Rules stay here, such as {{from: NAME_IN_THE_FILE, factor: 0.4536, missingValues: [999]}}.
 data: {{}}
 

@@ -153,10 +153,10 @@ class DataWarnings:
         if column.likely_missing_codes and not is_converted:
             remedy = self._set_in_entry([*offer.missing, *column.likely_missing_codes], "offer", name, "missingValues")
             codes = " or ".join(map(str, column.likely_missing_codes))
-            yield f"in {name!r}, {codes} may stand for a gap; if so: {remedy}"
+            yield f"in {name!r}, {codes} may stand for a missing value; if so: {remedy}"
         elif column.likely_missing_codes:
             remedy = self._set_in_entry([*offer.missing, "CODE"], "offer", name, "missingValues")
-            yield f"{name!r} seems to have a code for a gap; if so: {remedy}"
+            yield f"{name!r} seems to have a code for a missing value; if so: {remedy}"
         if offer.unit and column.unit and name_key(offer.unit) != name_key(column.unit):
             mismatch = f"{name!r} is offered in {offer.unit}, but the file says {column.unit}"
             yield f"{mismatch}; to convert it: {self._set_in_entry('NUMBER', 'offer', name, 'factor')}"

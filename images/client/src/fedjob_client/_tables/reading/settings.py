@@ -53,7 +53,9 @@ def settings_without_model(settings: TableParameters, offer: Offer | None) -> Ta
     set_by_policy = offer.own if offer else frozenset()
     for name in _training_parameters(settings):
         if name not in set_by_policy:
-            raise SettingsError(f"data.parameters.{name}: the model none has no classes, and fills no gaps; remove it")
+            raise SettingsError(
+                f"data.parameters.{name}: the model none has no classes, and fills no missing values; remove it"
+            )
     if _has_time_or_event(settings) and not _has_only_time_and_event(settings):
         raise SettingsError("data.parameters: name either a label, or both time and event, or none of them")
     if settings.positive and settings.label is None and settings.event is None:

@@ -214,7 +214,7 @@ class RowHistory:
         raise SimilarRowsError(
             f"statistics.allowSimilarRows: {rows}, or a group of them, differ from earlier ones by "
             f"fewer than {self.limits.min_cell} {unit}, which a subtraction would show; use the "
-            "same file, subset, thresholds and columns with gaps as before, or write "
+            "same file, subset, thresholds and columns with missing values as before, or write "
             f"`statistics: {{{waiver}}}` in the site's policy"
         )
 
