@@ -32,6 +32,8 @@ def test_messages_say_missing_value_and_image():
     found = {}
     for module, file in source_modules().items():
         source = file.read_text(encoding="utf-8")
+        if not any(word in source.lower() for word in ("gap", "picture")):  # parsing every module is slow
+            continue
         if texts := set(filter(AVOIDED.search, strings(source))):
             found[module] = texts
     assert found == NOT_MESSAGES
