@@ -354,9 +354,9 @@ spec:
                               type: number
                             scheme:
                               description: IID, Dirichlet (label proportions differ),
-                                Shards (sorted by label, cut and dealt), ByLabel (each
-                                client has one label), QuantitySkew (sizes differ)
-                                or ByUser (each client has whole users, named by `parameters.user`).
+                                Shards (sorted by label, cut and dealt), ByLabel (whole
+                                classes for each client), QuantitySkew (sizes differ)
+                                or ByUser (whole users, named by `parameters.user`).
                               enum:
                               - IID
                               - Dirichlet
@@ -771,9 +771,9 @@ spec:
                         type: number
                       scheme:
                         description: IID, Dirichlet (label proportions differ), Shards
-                          (sorted by label, cut and dealt), ByLabel (each client has
-                          one label), QuantitySkew (sizes differ) or ByUser (each
-                          client has whole users, named by `parameters.user`).
+                          (sorted by label, cut and dealt), ByLabel (whole classes
+                          for each client), QuantitySkew (sizes differ) or ByUser
+                          (whole users, named by `parameters.user`).
                         enum:
                         - IID
                         - Dirichlet
@@ -869,9 +869,9 @@ spec:
                             type: number
                           scheme:
                             description: IID, Dirichlet (label proportions differ),
-                              Shards (sorted by label, cut and dealt), ByLabel (each
-                              client has one label), QuantitySkew (sizes differ) or
-                              ByUser (each client has whole users, named by `parameters.user`).
+                              Shards (sorted by label, cut and dealt), ByLabel (whole
+                              classes for each client), QuantitySkew (sizes differ)
+                              or ByUser (whole users, named by `parameters.user`).
                             enum:
                             - IID
                             - Dirichlet
@@ -1239,8 +1239,8 @@ spec:
                         type: number
                       noiseMultiplier:
                         description: Standard deviation of the noise, as a multiple
-                          of clipNorm. `fedjob validate` prints the value that is
-                          needed to stay within maxEpsilon.
+                          of clipNorm. `fedjob check` prints the value that is needed
+                          to stay within maxEpsilon.
                         maximum: 1000
                         minimum: 0.1
                         type: number
