@@ -7,8 +7,8 @@ from typing import Final
 from pydantic.alias_generators import to_camel
 from pydantic.json_schema import JsonSchemaValue
 
+from fedjob_operator._report.csv_lines import HEADER
 from fedjob_operator._report.privacy import Privacy
-from fedjob_operator._report.spreadsheet import HEADER
 from fedjob_operator._report.workload import workload_attributes
 from fedjob_protocol._schemas.study_equation import Equation
 from fedjob_workloads._studies.paper.document import Paper
