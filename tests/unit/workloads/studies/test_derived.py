@@ -132,6 +132,13 @@ def test_the_report_uses_and_defines_the_names():
     assert "age >= 50" in report.methods
 
 
+def test_a_condition_is_printed_as_yes():
+    printed = str(paper(trial(), "ill ~ Older * crp", derived={"Older": "age >= 50"}, effect="Older"))
+    assert "Older=yes:crp" in printed
+    assert "Older = yes" in printed
+    assert "TRUE" not in printed
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("treated", ['arm == "drug"', 'ifelse(arm == "drug", 1, 0)', 'ifelse(arm == "drug", "b", "a")'])
 @pytest.mark.parametrize(

@@ -190,6 +190,8 @@ def test_the_report_states_the_weights_and_hides_small_counts():
     assert sum(each["rows"] for each in report.overlap) == len(table)
     assert [each["treated"] for each in report.effective_sizes] == [False, True]
     assert {"balance", "overlap"} <= report.figures.keys()
+    assert ">Before weighting<" in report.figures["balance"]
+    assert ">After weighting<" in report.figures["balance"]
     assert "probability of treatment (Surgery" in report.methods
     assert "allowed for the estimation of the weights" in report.methods
 

@@ -12,7 +12,7 @@ from typing_extensions import override
 from fedjob_operator._report.document import DRAWN, Coefficient, Report
 from fedjob_protocol.wire import Answer, is_absent
 from fedjob_workloads._studies.paper.exhibits import Exhibit
-from fedjob_workloads._studies.paper.labels import Labels, labels_of
+from fedjob_workloads._studies.paper.labels import Labels, labels_of, with_answers
 
 
 class Place(StrEnum):
@@ -125,4 +125,4 @@ class Paper(Report):
     def printed_term(self, term: Coefficient) -> str:
         if term.column and (self.labels or self.units):
             return self.term_title(term)
-        return ", ".join(filter(None, (term.term, self.conditions.get(term.column or ""))))
+        return ", ".join(filter(None, (with_answers(term.term), self.conditions.get(term.column or ""))))

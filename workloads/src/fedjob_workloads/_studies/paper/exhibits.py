@@ -83,7 +83,7 @@ class ForestLine(Answer):
     text: str = ""
     """A few words in place of the figures, such as "not estimable"."""
     before: float | None = None
-    """A value to compare with, such as that before weighting. It is drawn as an open circle."""
+    """The value before weighting. It is drawn as an open circle, which a legend explains."""
     is_summary: bool = False
     """True for an overall estimate, which is drawn as a diamond."""
 

@@ -14,6 +14,7 @@ WARNING_STARTS: Final = ("labels: ", "units: ")
 """The first words of the warnings from `Labels.unused`."""
 _FACTOR: Final = re.compile(r"(?:as\.)?(?:factor|ordered|relevel)\(([^(),]+)(?:,.*)?\)")
 _ANSWERS: Final = {"TRUE": "yes", "FALSE": "no"}
+_LOGICAL_LEVEL: Final = re.compile(r"(?<==)(?:TRUE|FALSE)(?=:|$)")
 _FORMS: Final = {
     r"i\(([^()]+)\^2\)": "{}, squared",
     r"i\(([^()]+)\^3\)": "{}, cubed",
@@ -83,6 +84,11 @@ class Labels:
                     yield f"{setting}: {name!r} names no variable of the study{hint}; correct or remove it"
                 elif not any(_may_have(known[variable], level) for variable, level in readings):
                     yield f"labels: {name!r} names no value that the report shows; check it, or use factor() for codes"
+
+
+def with_answers(term: str) -> str:
+    """Return a term such as ``Older=TRUE:age`` with yes and no for its levels, as the report's tables have them."""
+    return _LOGICAL_LEVEL.sub(lambda level: _ANSWERS[level[0]], term)
 
 
 def labels_of(labels: Mapping[str, str], units: Mapping[str, str]) -> Labels:
