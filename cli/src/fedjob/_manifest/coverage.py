@@ -32,7 +32,7 @@ def can_compare_data(job: FederatedJob) -> bool:
 def uncompared(job: FederatedJob) -> Iterator[str]:
     """Explain which data are not checked, in a job whose data cannot be compared."""
     if any(group.external for group in job.spec.client_groups):
-        yield "the data at the sites; each site can check its own with `fedjob-client check`"
+        yield "the data at the sites; each site can check its own with `fedjob-client check MANIFEST`"
     elif num_clients(job.spec) > 1:
         yield "the data of the other clients; --client N tries another one"
 

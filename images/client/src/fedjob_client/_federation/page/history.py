@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from fedjob_client._policy.audit import Entry
 from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._tables.keys import name_key
 
 _TASKS: Final = {
     "join": "Joined the job",
@@ -73,7 +74,9 @@ class LoggedEvent:
             self.plain_contents.add(content)
         else:
             self.plain_bytes += entry.sent_bytes
-        self.columns.update(filter(None, (*(entry.columns or ()), entry.outcome)))
+        self.columns.update(filter(None, entry.columns or ()))
+        if entry.outcome and name_key(entry.outcome) not in map(name_key, self.columns):
+            self.columns.add(entry.outcome)
         self.problems.update(filter(None, (entry.refused, entry.error)))
 
 
