@@ -40,6 +40,12 @@ class Fine:
         return CACHE.setdefault(self.index, self.index) + np.random.rand() + sum(map(hash, "ab")) % 7
 
 
+class ThreeThreads(Fine):
+    def __init__(self, context):
+        super().__init__(context)
+        assert context.threads == 3
+
+
 class Global(Fine):
     def step(self):
         VELOCITY["w"] = 0.9 * VELOCITY["w"] + 1
@@ -149,6 +155,12 @@ def test_other_trainers_are_not_accused(tmp_path, trainer, line):
     uses_hash = trainer == "Fine"
     assert (done.returncode, done.stderr) == (0, f"warning: {SET_ORDER}\n" if uses_hash else "")
     assert done.stdout.splitlines()[-1].startswith(line)
+
+
+def test_each_step_has_the_threads_of_a_run(tmp_path):
+    done = fedjob("check", write_job(tmp_path, "ThreeThreads", clientsPerPod=2), cwd=tmp_path, FEDJOB_THREADS="3")
+    assert done.returncode == 0, done.stderr
+    assert "isolation: clients 0 and 1 give the same updates" in done.stdout
 
 
 def test_a_single_client_is_not_checked(tmp_path):

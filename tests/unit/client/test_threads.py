@@ -4,6 +4,7 @@ import pytest
 
 from fedjob_client import _command as command
 from fedjob_client import settings
+from fedjob_client.errors import SettingsError
 from fedjob_protocol.config import ClientConfig
 
 
@@ -27,3 +28,20 @@ def test_only_trees_take_all_cores_and_only_without_the_option(model, options, v
 
     config = ClientConfig(job_uid="j", job_name="j", name="a-0", model={"name": model}, data={"name": "table"})
     assert given.threads_for(config) == threads
+
+
+@pytest.mark.parametrize(("variable", "threads"), [("", 7), ("1", 1), ("3", 3)])
+def test_a_trial_of_trees_takes_all_cores_only_without_the_variable(variable, threads, monkeypatch, tmp_path):
+    monkeypatch.setattr(settings, "usable_cores", lambda: 7)
+    monkeypatch.setenv("FEDJOB_THREADS", variable)
+
+    config = ClientConfig(job_uid="j", job_name="j", name="a-0", model={"name": "trees"}, data={"name": "table"})
+    assert settings.trial_settings(tmp_path).threads_for(config) == threads
+
+
+@pytest.mark.parametrize("variable", ["0", "257", "all"])
+def test_a_trial_refuses_an_invalid_number_of_threads(variable, monkeypatch, tmp_path):
+    monkeypatch.setenv("FEDJOB_THREADS", variable)
+
+    with pytest.raises(SettingsError, match="FEDJOB_THREADS must be a whole number from 1 to 256"):
+        settings.trial_settings(tmp_path)

@@ -39,6 +39,7 @@ from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
 
 INDEX_VARIABLE: Final = "FEDJOB_CLIENT_INDEX"
+MAX_THREADS: Final = 256
 THREAD_VARIABLES: Final = (*ONE_THREAD, "VECLIB_MAXIMUM_THREADS")
 """Numbers of threads that libraries read when they are imported. The bits of a result depend on them."""
 NUMBA_OCCUPANCY_VARIABLE: Final = "NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"
@@ -64,7 +65,7 @@ class Settings(ServerSettings):
     [default: 0; with --server-url the first free one]"""
     device: Device = Device.AUTO
     """Where to train; auto uses a GPU if there is one, gpu requires it."""
-    threads: Annotated[int, between(1, 256), Parameter(show_default=False)] = _ONE_BY_DEFAULT
+    threads: Annotated[int, between(1, MAX_THREADS), Parameter(show_default=False)] = _ONE_BY_DEFAULT
     """Threads for your own trainer, or for the models cnn and trees. [default: 1; for trees, all cores]"""
     server_urls: Annotated[CommaSeparated, Parameter(name="--server-url", env_var="SERVER_URL")] = ()
     """Aggregator to register with; several addresses of one server are separated by commas. [default: none; with
@@ -149,6 +150,21 @@ class Settings(ServerSettings):
     def accepts(self, token: str | None) -> bool:
         """Return whether callers may use ``/v1`` with a token; compare it in constant time."""
         return self.token is None or hmac.compare_digest((token or "").encode("latin-1"), self.token.encode())
+
+
+def trial_settings(state_dir: Path) -> Settings:
+    """Return the settings for trying a trainer, with the threads that it would have in a run.
+
+    All steps of a trial need the same number, because they compare their updates bit by bit.
+    """
+    text = os.environ.get("FEDJOB_THREADS")
+    if not text:
+        return Settings(state_dir=state_dir)
+    with suppress(ValueError):
+        threads = int(text)
+        if 1 <= threads <= MAX_THREADS:
+            return Settings(state_dir=state_dir, threads=threads)
+    raise SettingsError(f"FEDJOB_THREADS must be a whole number from 1 to {MAX_THREADS}, not {text!r}")
 
 
 def _host(url: str) -> str:

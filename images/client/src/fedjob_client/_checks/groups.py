@@ -23,7 +23,7 @@ from fedjob_client._training.training import trained
 from fedjob_client._vectorize.choice import check_class
 from fedjob_client._vectorize.interface import Group
 from fedjob_client.errors import Cancelled
-from fedjob_client.settings import Settings
+from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
@@ -77,7 +77,7 @@ class _Race:
 
     def __init__(self, host: ClientConfig, folder: Path, base: Params, preparation: Preparation | None) -> None:
         assert host.training is not None
-        self._clients = HostedClients(host, Settings(state_dir=folder))
+        self._clients = HostedClients(host, trial_settings(folder))
         self._base = base
         self._training = host.training
         self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)  # as the training of round 1

@@ -18,7 +18,7 @@ from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.training import delta_of, trained
 from fedjob_client.errors import explained
-from fedjob_client.settings import Settings
+from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
@@ -46,7 +46,7 @@ class Pair:
 
 def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Order:
     """Import the trainer and train some clients. ``watches`` also finds the globals that they change."""
-    host = HostedClients(pair.config, Settings(state_dir=Path(tempfile.mkdtemp(dir=pair.folder))))
+    host = HostedClients(pair.config, trial_settings(Path(tempfile.mkdtemp(dir=pair.folder))))
     modules = own_modules(pair.config) if watches else []
     before = digests_of(modules)
     outcomes = {}

@@ -41,7 +41,7 @@ from fedjob_client._training.training import (
 from fedjob_client._training.wrappers import script_of
 from fedjob_client.errors import DataError, SettingsError, one_line
 from fedjob_client.randomness import privacy_source
-from fedjob_client.settings import Settings
+from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._messages.trial import TrialOptions
@@ -86,7 +86,7 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
     index = config.index
     results: dict[str, Any] = {}
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
-        loader = JobLoader(config, Settings(state_dir=Path(folder)))
+        loader = JobLoader(config, trial_settings(Path(folder)))
         job = loader.load(config)
         preparation = options.preparation
         if preparation is None:
@@ -295,7 +295,7 @@ def _evaluate_as_evaluator(
         return
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         try:
-            job = JobLoader(config, Settings(state_dir=Path(folder))).load(config)
+            job = JobLoader(config, trial_settings(Path(folder))).load(config)
             job.call(config.index, partial(_measure, results, params, training, "the evaluator's"))
         except (DataError, OSError) as error:  # an object store may admit only the job's pods
             print(f"{skipped}, which cannot be read here: {one_line(error)}")
