@@ -23,7 +23,7 @@ def test_a_job_that_is_stopped_and_resumed_from_python_has_the_usual_digests(lap
     run = laptop.fedjob("run", MINIMAL, *SMALL, "--dir", "run")
     run.shows("round 2/4")
     laptop.fedjob("stop", "run").ends()
-    assert "--resume" in run.ends(130)
+    assert "fedjob resume run" in run.ends(130)
     assert folder.committed() == 2
 
     (tmp_path / "hold-3").unlink()

@@ -76,7 +76,7 @@ def test_a_refusal_at_the_end_keeps_the_training_and_the_other_results(bucket, t
         Path("go").touch()
         assert run.finish() == 1
     assert "lists other results" in run.output
-    assert "--resume" in run.output
+    assert f"fedjob resume {run.folder.path}" in run.output
     assert bucket.files(taken).keys() == {"started.json", "results.json"}
     rounds = run.folder.rounds()
     assert fedjob.open("run").report().digest == rounds[-1].digest

@@ -116,6 +116,6 @@ def test_ctrl_c_ends_the_job_cleanly_and_shows_how_to_resume(tmp_path):
         assert shown.process.returncode == 130, shown.screen
         assert_gone(children)
         shown.read()
-        assert "--resume" in shown.screen
+        assert f"fedjob resume {folder.path}" in shown.screen
         assert "Traceback" not in shown.screen
     assert children
