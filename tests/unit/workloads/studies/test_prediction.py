@@ -123,7 +123,10 @@ def test_a_cox_model_gives_risks_only_at_stated_times_within_the_follow_up():
     younger, older = predictions(cox, rows, time=300).columns["prediction"]
     assert math.log1p(-older) / math.log1p(-younger) == pytest.approx(math.exp(cox.coefficients[0]["estimate"]))
     assert list(predictions(cox, rows).columns) == ["risk(100)", "risk(300)", "linear_predictor"]
-    assert list(predictions(cox.models["untimed"], rows).columns) == ["linear_predictor"]
+    untimed = predictions(cox.models["untimed"], rows)
+    slope = cox.coefficients[0]["estimate"]
+    assert untimed.columns == {"linear_predictor": pytest.approx([50 * slope, 51 * slope])}
+    assert "its reference has 0 in every term" in untimed.notes[1]
     with pytest.raises(fedjob.UsageError, match="risks at 100, 300, but not at 5000"):
         cox.predict(rows, time=5000)
     with pytest.raises(fedjob.UsageError, match="state these in times"):

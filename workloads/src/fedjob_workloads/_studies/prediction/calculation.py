@@ -22,6 +22,10 @@ from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.prediction.links import INVERSE_LINKS, logistic
 
+_UNCENTRED: Final = (
+    "linear_predictor is not centred: its reference has 0 in every term, so each factor is at its reference level; "
+    "the difference between two rows of one stratum is their log hazard ratio"
+)
 _MOST_NOTES: Final = 10
 _FAR: Final = 10
 """The distance from the mean, in standard deviations, beyond which a value may have another unit."""
@@ -42,7 +46,7 @@ def predicted(equation: Equation, inputs: Mapping[str, Values], rows: int, time:
         columns["reason"] = new_rows.reasons.tolist()
     notes = [*equation.notes, *new_rows.notes(), *new_rows.far_values()]
     if equation.no_baseline:
-        notes.insert(0, f"there are only log hazard ratios, and no risks: {equation.no_baseline}")
+        notes = [f"there are no risks: {equation.no_baseline}", _UNCENTRED, *notes]
     return PredictedColumns(columns=columns, notes=notes)
 
 
