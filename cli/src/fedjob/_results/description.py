@@ -42,7 +42,7 @@ from fedjob_protocol.aggregator_api import LoggedFailure
 
 UNSEEN_AFTER: Final = timedelta(seconds=20)
 """Time for the operator to react to a new job."""
-_WAITING: Final = re.compile(r"waiting for client (\d+)\b(?!,)")
+_WAITING: Final = re.compile(r"waiting for (?:\S+ \()?client (\d+)\b(?!,)")
 """The one client that a round waits for."""
 MAX_ALIKE: Final = 5
 """Failures of one kind and attempt that get a line each."""

@@ -31,7 +31,10 @@ def test_every_reason_that_is_not_healthy_has_a_remedy_whose_commands_exist(reas
     assert set(re.findall(r"`fedjob (\w+)", found.remedy)) <= set(cli.commands)
 
 
-def test_a_client_that_hangs_is_noticed_by_comparison_with_the_earlier_rounds():
+@pytest.mark.parametrize(
+    ("awaited", "option"), [("client 1", " --index 1"), ("south (client 1)", " --index 1"), ("client 1, 2", "")]
+)
+def test_a_client_that_hangs_is_noticed_by_comparison_with_the_earlier_rounds(awaited, option):
     rows = tuple(
         RecentRound(number=number, digest=chain_digest(number), duration_seconds=seconds)
         for number, seconds in ((1, 60.0), (2, 12.0), (3, 12.0))
@@ -41,14 +44,14 @@ def test_a_client_that_hangs_is_noticed_by_comparison_with_the_earlier_rounds():
         observed_generation=1,
         phase=Phase.RUNNING,
         reason=Reason.ROUND_IN_PROGRESS,
-        message="round 4 with 3 clients; 2 reported, waiting for client 1",
+        message=f"round 4 with 3 clients; 2 reported, waiting for {awaited}",
         recent_rounds=rows,
         current_round=current,
     )
     assert described(status, 35).remedy == ""
     found = described(status, 37)
     assert found.cause == f"{status.message}; 37 s so far, where the last rounds took 12 s"
-    assert "`fedjob logs j -n lab --role client" in found.remedy
+    assert f"`fedjob logs j -n lab --role client{option}`" in found.remedy
 
 
 def test_a_job_without_an_operator_suggests_the_doctor():

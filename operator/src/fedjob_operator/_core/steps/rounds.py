@@ -35,6 +35,7 @@ from fedjob_operator._core.scheduling.replacements import with_overdue
 from fedjob_operator._core.scheduling.startup import await_model_url
 from fedjob_operator._core.state.actions import SendSeeds, WatchRound, task_key
 from fedjob_operator._core.state.clients import (
+    indexed_title,
     own_name,
 )
 from fedjob_operator._core.state.conditions import departed_members, failed, progressing
@@ -217,9 +218,11 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
 
 def _awaited_clients(job: FederatedJob, pending: Sequence[int], since: datetime | None) -> str:
     """Name the first pending clients and the start of the wait. A duration would change the status in every pass."""
+    start = f" since {since:%Y-%m-%dT%H:%M:%SZ}" if since else ""
+    if len(pending) == 1:
+        return indexed_title(job, pending[0]) + start  # `fedjob describe` finds the client's logs by this index
     names = [own_name(job, index) or str(index) for index in sorted(pending)]
     prefix = "" if own_name(job, min(pending)) else "client "
-    start = f" since {since:%Y-%m-%dT%H:%M:%SZ}" if since else ""
     return prefix + shortened(names, MAX_NAMED) + start
 
 

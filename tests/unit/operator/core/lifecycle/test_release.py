@@ -81,6 +81,12 @@ def test_a_message_names_the_client_that_a_round_waits_for():
     assert job.status.message == expected
 
 
+def test_a_site_that_a_round_waits_for_is_named_with_its_index():
+    sites = a_job().having(clientGroups=[{"name": name, "replicas": 1} for name in ("north", "south", "east")])
+    job, _ = settled(sites.in_round(1, 0, 1, 2), AGGREGATOR.ready(0, 1, 2).round(1, reported=[0, 2]))
+    assert "waiting for south (client 1) since" in job.status.message
+
+
 # Failed pods, which are kept only for their logs
 
 
