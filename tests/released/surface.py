@@ -199,6 +199,8 @@ def surface(root):
             yield f"{page} {name}"
             if page == "metrics":
                 yield from (f"{page} {name} {word}" for word in re.findall(r"\w+", " ".join(rest.split("|")[:2])))
+    if (warnings := reference / "warnings.md").exists():  # up to 0.3.0, they are on the page of reasons
+        yield from (f"reasons {name}" for name in re.findall(r"^\| `(\w+)` \|", warnings.read_text(), re.MULTILINE))
     yield from resource(root / "crds/federatedjobs.fedjob.dev.yaml", "crd")
     yield from resource(root / "crds/federations.fedjob.dev.yaml", "federation crd")
     schema = importlib.import_module("fedjob_client.site.policy").SiteFile.model_json_schema()
