@@ -217,7 +217,7 @@ def test_every_command_works(installed, tmp_path):
         assert "permission" not in output or name == "doctor" or "permission" in words or is_page, output
 
     check("validate", "job.yaml", "the cluster was not asked")
-    check("check", "job.yaml", "the cluster was not asked")
+    check("check", "job.yaml", "checks passed: manifest, data, training")
     check("submit", "job.yaml", "j created")
     check("submit", "idle.yaml --code", "idle created")
     check("watch", "j", "Complete")
