@@ -115,7 +115,8 @@ def _kept_of_outcome(main: Node, own: Mapping[str, Any], without: Collection[str
     further = own.get("formula", main)
     if further.arguments[0].key == main.arguments[0].key:
         return _OF_OUTCOME
-    first, second = expand(main), expand(further)
+    first = expand(main)
+    second = expand(further)
     defines_own_event = "positive" in (*own, *without) or own.get("model") == "ordinal"
     if first.outcome.key != second.outcome.key or defines_own_event:
         return frozenset()

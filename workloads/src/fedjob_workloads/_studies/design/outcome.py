@@ -63,7 +63,9 @@ class Outcome:
 
 def family_name(model: str | None) -> str:
     """Return the name under which the registry has a model's link and range."""
-    return "poisson" if model == NEGATIVE_BINOMIAL else model or ""
+    if model == NEGATIVE_BINOMIAL:
+        return "poisson"
+    return model or ""
 
 
 def outcome_codes(frame: Frame) -> Floats:

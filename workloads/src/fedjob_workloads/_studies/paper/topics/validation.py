@@ -222,7 +222,12 @@ def _overall_table(result: Performance, caption: str, legend: str, words: Wordin
 
 
 def _site_table(results: Sequence[Performance], words: Wording) -> TextTable:
-    first = "concordance" if words.is_survival else "auc" if words.result.events else "meanSquaredError"
+    if words.is_survival:
+        first = "concordance"
+    elif words.result.events:
+        first = "auc"
+    else:
+        first = "meanSquaredError"
     names = (first, "intercept" if words.result.model == "linear" else "observedOverExpected", "slope")
     rows = []
     for result in results:
