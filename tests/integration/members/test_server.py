@@ -273,6 +273,21 @@ def test_a_session_can_be_stopped_and_the_next_continues_its_model(server_of_one
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("accepted", ["text/html", "application/json"])
+def test_a_caller_keeps_no_connection_to_the_aggregator_that_its_request_replaces(server_of_one: Server, accepted):
+    server = server_of_one
+    with requests.Session() as caller:
+        caller.headers["Accept"] = accepted
+        started = caller.post(f"{server.url}/training", json={"rounds": 10_000}, allow_redirects=False, timeout=30)
+        number = len(list(server.folder.glob("session-*")))
+        wait_until(lambda: server.session(number).committed() >= 1, "round 1")
+        stopped = caller.post(f"{server.url}/training/stop", allow_redirects=False, timeout=30)
+    server.wait_for_session(number)
+    assert started.headers.get("Connection") == "close"
+    assert stopped.headers.get("Connection") == "close"
+
+
+@pytest.mark.slow
 def test_a_folder_that_cannot_be_written_refuses_a_session_and_ends_none(server_of_one: Server):
     server = server_of_one
     blocker = server.folder / f"session-{len(list(server.folder.glob('session-*'))) + 1}"

@@ -49,6 +49,8 @@ from fedjob_protocol.aggregator_api import MAX_EXAMPLES, AggregatorState, RoundR
 MAX_ENTRIES: Final = 10_000
 MAX_FORM_BYTES: Final = 16 << 10
 MAX_PREDICT_BYTES: Final = 32 << 20
+LAST_ANSWER: Final = {"Connection": "close"}
+"""The start or stop of a session replaces this process, which would drop the next request on the same connection."""
 
 # Messages
 
@@ -340,8 +342,9 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
         except Refusal as refusal:
             return training_page(desk.state, refusal) if is_browser else problem(refusal)
         if is_browser:
-            return RedirectResponse("/", 303)
-        return JSONResponse({"session": instruction.session, "status": desk.state, "clients": instruction.clients}, 202)
+            return RedirectResponse("/", 303, LAST_ANSWER)
+        started = {"session": instruction.session, "status": desk.state, "clients": instruction.clients}
+        return JSONResponse(started, 202, LAST_ANSWER)
 
     @router.post(routes.STOP_PATH, **described(TrainingStopped, status=202))
     async def stop(request: Request) -> Response:
@@ -349,8 +352,8 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
         check_same_origin(request.headers)
         number = await desk.stop()
         if "text/html" in request.headers.get("Accept", ""):
-            return RedirectResponse("/", 303)
-        return JSONResponse({"session": number}, 202)
+            return RedirectResponse("/", 303, LAST_ANSWER)
+        return JSONResponse({"session": number}, 202, LAST_ANSWER)
 
     return router
 
