@@ -3,6 +3,7 @@
 import re
 import shutil
 import sys
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -53,12 +54,13 @@ def test_a_pass_does_not_count_for_other_files(change):
     assert (run("good"), run("good")) == ((0, ["good"]), (0, []))
 
 
-def test_a_pass_outlasts_a_commit_and_changes_of_the_pages_and_tests_that_it_has_not_read():
-    for name in ("docs/read.md", "docs/other.md", "tests/__init__.py", "tests/a/__init__.py", "tests/b/test_b.py"):
-        Path(name).parent.mkdir(exist_ok=True)
+@pytest.mark.parametrize(("read", "other"), list(permutations(["docs/page.md", "docs/results/faults.json"])))
+def test_a_pass_outlasts_a_commit_and_changes_of_the_pages_and_tests_that_it_has_not_read(read, other):
+    for name in (read, other, "tests/__init__.py", "tests/a/__init__.py", "tests/b/test_b.py"):
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
         Path(name).touch()
     shutil.copy(suites.__file__, "tests")
-    Path("tests/a/test_a.py").write_text("def test_page(): open('docs/read.md').close()\n")
+    Path("tests/a/test_a.py").write_text(f"def test_page(): open({read!r}).close()\n")
     Path("tests/conftest.py").write_text(
         "import os\nfrom tests.suites import *\n"
         "def pytest_configure(config): config.pluginmanager.register(Recorder(os.environ[COUNTS_VARIABLE]))\n"
@@ -67,9 +69,9 @@ def test_a_pass_outlasts_a_commit_and_changes_of_the_pages_and_tests_that_it_has
     Path("Makefile").write_text(f"real:\n\t@echo $@ >> .cache/ran; {pytest_command}\n")
     assert run("real") == (0, ["real"])
 
-    command("sh", "-c", f"echo >> docs/other.md && echo >> tests/b/test_b.py && {COMMIT}")
+    command("sh", "-c", f"echo >> {other} && echo >> tests/b/test_b.py && {COMMIT}")
     assert run("real") == (0, [])
-    for name in ("docs/read.md", "tests/a/test_a.py"):
+    for name in (read, "tests/a/test_a.py"):
         command("sh", "-c", f"echo >> {name}")
         assert run("real") == (0, ["real"])
 
