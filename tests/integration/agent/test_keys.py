@@ -17,7 +17,7 @@ def swapped(name, **fields):
 def test_sites_confirm_a_new_site_but_not_a_signed_change(hub):
     north, south, east = hub.joined("north", "south", "east")
     code = east.keys()["code"]
-    assert code in north.run("keys")
+    assert f"Fingerprint: {code}" in north.run("keys")
     assert "28 letters" in north.run("confirm", code[:-5], code=1)
     north.run("confirm", *code.lower().split("-"))
 

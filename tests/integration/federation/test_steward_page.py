@@ -72,9 +72,9 @@ def confirm_keys(tab, others):
     code = others[0].code(SITES[:3])
     at_each(others, "confirm", code)
     assert code in tab.follow("The keys of the sites")
-    tab.fill("The code", code[::-1])
+    tab.fill("The fingerprint", code[::-1])
     assert "does not match" in tab.press("Confirm the keys")
-    tab.fill("The code", code)
+    tab.fill("The fingerprint", code)
     assert "This list is confirmed" in tab.press("Confirm the keys")
 
 

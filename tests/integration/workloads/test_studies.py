@@ -6,6 +6,7 @@ import statsmodels.formula.api as smf
 
 import fedjob
 from tests.integration.steering import invoke
+from tests.support.runs import fedjob as command
 from tests.support.runs import manifest, write_manifest
 from tests.unit.workloads.studies.trials import trial
 
@@ -147,3 +148,16 @@ def test_recode_joins_the_rules_of_one_site_with_those_of_all(tmp_path):
     assert "236 of 240 rows are analysed" in done.output
     pooled = smf.ols("pressure ~ age + crp", table[4:]).fit()
     assert estimate(fedjob.Job.from_yaml("job.yaml").run(), "crp") == pytest.approx(pooled.params["crp"])
+
+
+@pytest.mark.slow
+def test_warnings_spell_levels_as_the_files_do(tmp_path):
+    table = trial()
+    table["Stage"] = table.stage.map({"early": "I", "middle": "II", "late": "III"})
+    table["Tumour Grade"] = table.Stage  # collinear, so a warning names its terms
+    files = written(table.drop(columns="stage"))
+    file = write_manifest(tmp_path, by_hand(files, "pressure ~ Stage + factor(`Tumour Grade`)"))
+    for words in (("run", file), ("describe", "runs/study"), ("watch", "runs/study")):
+        printed = command(*words, cwd=tmp_path).stdout
+        assert "=III" in printed
+        assert "=ii" not in printed

@@ -122,7 +122,7 @@ def remove(name: str, sites: Sequence[str], cluster: Cluster | None) -> None:
     lines = [f"removed {', '.join(sites)} from {name}"]
     others = sum(site.state in JOINED for site in view.sites)
     if had_joined and others:
-        lines.append("the list of keys has changed: the other sites compare `fedjob-client keys`, and confirm its code")
+        lines.append("the list of keys has changed: the other sites compare `fedjob-client keys`, and confirm it")
         if others < MIN_PARTIES:
             lines.append(f"secure aggregation needs {MIN_PARTIES} sites, but {name} has {others}")
     answer(view, *lines)

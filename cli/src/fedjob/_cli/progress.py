@@ -5,6 +5,7 @@ from threading import Event, Thread
 from typing import Final
 
 from fedjob._cli.output import say
+from fedjob._local.folder import RunFolder
 from fedjob._results.progress import (
     SLOW_SECONDS,
     committed_rows,
@@ -12,6 +13,7 @@ from fedjob._results.progress import (
     round_line,
     slow_round,
 )
+from fedjob._results.spelling import with_spelt_levels
 from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -24,7 +26,8 @@ UNPLANNED_PERIOD: Final = 10
 class Display:
     """The progress of a job, shown until `close`. Turn ``has_bar`` off if another program prints to the terminal."""
 
-    def __init__(self, *, has_bar: bool = True) -> None:
+    def __init__(self, folder: RunFolder | None = None, *, has_bar: bool = True) -> None:
+        self._folder = folder
         self._bar = None
         if has_bar and sys.stdout.isatty():
             from fedjob._cli.progress_bar import ProgressBar  # noqa: PLC0415 - slow, and only for a terminal
@@ -43,7 +46,8 @@ class Display:
     def update(self, job: FederatedJob, before: FederatedJobStatus) -> None:
         """Show a new status of the job; ``before`` is the previous one."""
         self._status = job.status
-        for line in notices(job, before):
+        lines = notices(job, before)
+        for line in with_spelt_levels(lines, self._folder, job) if self._folder else lines:
             self._print(line)
         if self._bar:
             self._bar.update(job)

@@ -179,7 +179,7 @@ class _RunTerminal(Terminal):
             from fedjob._cli.page import open_browser  # noqa: PLC0415 - only for a browser
 
             open_browser(url)
-        with closing(Display(has_bar=not has_server_app)) as display:  # the app's output would break the bar
+        with closing(Display(folder, has_bar=not has_server_app)) as display:  # the app's output would break the bar
             yield display.update
         job = folder.load()
         for line in summary(job, folder, seconds=time.monotonic() - started):

@@ -90,10 +90,11 @@ class Terminal(Observer):
 
     @override
     @contextmanager
-    def training(self, _folder: Path, /) -> "Iterator[OnChange]":
+    def training(self, folder: Path, /) -> "Iterator[OnChange]":
         from fedjob._cli.progress import Display
+        from fedjob._local.folder import RunFolder
 
-        with closing(Display()) as display:
+        with closing(Display(RunFolder(folder))) as display:
             yield display.update
 
     @override

@@ -6,6 +6,7 @@ from fedjob._cli.output import answer, say
 from fedjob._cli.progress import Display
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_FAILED, FedjobError, JobStoppedError
+from fedjob._local.folder import RunFolder
 from fedjob._results.report import read_report
 from fedjob._results.source import Source, source_of
 from fedjob._results.workload import export_of
@@ -26,7 +27,7 @@ def watch(target: str, cluster: Cluster | None) -> int:
     source = source_of(target, cluster)
     before = FederatedJobStatus()
     job = source.load()
-    with closing(Display()) as display:
+    with closing(Display(source if isinstance(source, RunFolder) else None)) as display:
         for job in source.versions():  # the job now, and after each change
             display.update(job, before)
             answer(job)  # prints only with `-o json`

@@ -173,7 +173,7 @@ def next_steps(view: FederationView, where: str = "", catalogue: Catalogue | Non
     if invited:
         yield f"wait for {shortened(invited, MAX_NAMED)} to join"
     elif unconfirmed:
-        steps = "compare `fedjob-client keys` with the other sites, and to run `fedjob-client confirm CODE`"
+        steps = "compare `fedjob-client keys` with the other sites, and to run `fedjob-client confirm FINGERPRINT`"
         yield f"for secure aggregation, ask {shortened(unconfirmed, MAX_NAMED)} to {steps}"
     formats = _data_formats(catalogue.sites) if catalogue else {}
     images_and_texts = [name for name, data_format in formats.items() if data_format in (IMAGES, TEXTS)]

@@ -81,7 +81,7 @@ def _aggregation_note(offers: Offers) -> str:
         return note
     if demanding:
         return f"secure aggregation is on, as demanded by {shortened(demanding, MAX_NAMED)}"
-    return "secure aggregation is on, so you learn only totals; the sites have to confirm the code of their keys"
+    return "secure aggregation is on, so you learn only totals; the sites have to confirm the fingerprint of their keys"
 
 
 def set_secure_weighting(spec: dict[str, Any], comparison: CatalogueComparison) -> list[str]:

@@ -23,7 +23,7 @@ from pydantic import BaseModel, ValidationError
 from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, ResultError, UsageError, file_errors
 from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER, Code
 from fedjob._local.http import call
-from fedjob._observer import option
+from fedjob._observer import observer, option
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, read_job
 from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -336,7 +336,10 @@ def choose(name: str, given: Path | None, *, resume: bool, parent: Path = RUNS) 
         if resume and not exists:
             raise UsageError(f"{given} has no run to resume; to start one, omit {flag}")
         if exists and not resume:
-            message = f"already has a run; use {flag} to continue it, or {option('--dir')} for another folder"
+            advice = f"use {flag} to continue it"
+            if observer().has_terminal and folder.options_file.exists():
+                advice = f"continue it with `fedjob resume {folder.target}`; use {flag} to apply a changed manifest"
+            message = f"already has a run; {advice}, or {option('--dir')} for another folder"
             raise UsageError(f"{given} {message}")
         return folder
     pattern = re.compile(rf"{re.escape(name)}(?:-([2-9]|[1-9][0-9]+))?")

@@ -22,9 +22,10 @@ from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.disruptions import with_disruptions
 from fedjob._results.models import best_round
-from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
+from fedjob._results.progress import client_list, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
+from fedjob._results.spelling import with_spelt_levels
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
 from fedjob_operator._api.results import folder_text
@@ -224,7 +225,7 @@ def describe_source(source: Source, job: FederatedJob) -> Description:
 def with_evidence(source: Source, job: FederatedJob, described: Description, *, reads_log: bool) -> Description:
     """Add what a cluster shows beyond the status of a job: its pods, claims and operator, and a log if asked for."""
     if isinstance(source, RunFolder):
-        return described
+        return replace(described, warnings=tuple(with_spelt_levels(described.warnings, source, job)))
     is_held_up = described.reason not in HEALTHY or bool(slow_round(job.status, utc_now()))
     problems = read_unreported(source, job, utc_now(), is_held_up=is_held_up)
     described = with_unreported(job, source.target, described, problems)
@@ -385,7 +386,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     summary = status.summary or Summary()
     best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
     left = "" if described.seconds_left is None else f", about {timedelta(seconds=round(described.seconds_left))} left"
-    lost = f"; lost: client {index_ranges(status.clients.lost_indices)}" if status.clients.lost_indices else ""
+    lost = f"; lost: {client_list(job, status.clients.lost_indices)}" if status.clients.lost_indices else ""
     better = f"; the best is from {other}" if (other := best_round(job)) else ""
     state = described.state
     if described.reason not in {None, state}:

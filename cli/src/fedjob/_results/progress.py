@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus, RecentRound, training_end
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_title, member_name
+from fedjob_operator._core.state.clients import client_title, member_name, own_name
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._core.state.inventory import NOT_LISTED, ORDINARY
 from fedjob_operator._report.privacy import epsilon_text
@@ -86,7 +86,10 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     current = status.current_round
     earlier = before.current_round
     if current and earlier and current.number == earlier.number and current.attempt > earlier.attempt:
-        lines.append(f"retrying round {current.number}: attempt {current.attempt}")
+        if current.boot_id == earlier.boot_id:
+            lines.append(f"retrying round {current.number}: attempt {current.attempt}")
+        else:  # a new aggregator, as after `fedjob resume`, always begins a new attempt
+            lines.append(f"continuing with round {current.number}")
     return lines
 
 
@@ -127,6 +130,15 @@ def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
     if len(clients) <= MAX_LOST_LINES:
         return [*lines, *(f"{client_title(job, index)} is lost" for index in clients)]
     return [*lines, f"{len(clients)} clients are lost: {index_ranges(clients)}"]
+
+
+def client_list(job: FederatedJob, indices: Sequence[int]) -> str:
+    """List clients by the names of their sites, or else by their indices, such as ``north, client 3, 4``."""
+    names = {index: name for index in indices if (name := own_name(job, index))}
+    parts = [shortened([*names.values()], MAX_NAMED_MEMBERS)] if names else []
+    if unnamed := [index for index in indices if index not in names]:
+        parts.append(f"client {index_ranges(unnamed)}")
+    return ", ".join(parts)
 
 
 def index_ranges(indices: Sequence[int]) -> str:

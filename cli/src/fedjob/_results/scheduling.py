@@ -62,7 +62,13 @@ _REMEDIES: Final = {
         "taints too; see `kubectl describe nodes`."
     ),
 }
+_NO_FREE_GPU: Final = (
+    "Wait for a free GPU; `fedjob doctor` shows how many the cluster has. If their nodes have a taint, add it to "
+    "`template.spec.tolerations`. In a new job, `clientPods: PerRound` lets clients take turns on a few GPUs. To train "
+    "on the CPU, set `gpus: 0`; a job with `device: GPU` must be replaced by one without."
+)
 _REASON: Final = re.compile(rf"(?:{Reason.UNSCHEDULABLE}|{Reason.GPU_UNAVAILABLE}): ")
+_GPU_SHORTAGE: Final = re.compile(r"Insufficient |GPUs? (?:is|are) missing")
 _END: Final = re.compile(r"preemption: |; ")
 """The rest is about evicting other pods, or about another pod of the job."""
 
@@ -77,6 +83,8 @@ def scheduling_remedy(cause: Reason, message: str) -> str:
             if match := re.search(pattern, verdict):
                 remedy = text.format(*match.groups())
                 break
+    elif _GPU_SHORTAGE.search(message):
+        remedy = _NO_FREE_GPU
     if re.search(_CORDONED, verdict) and _UNCORDON not in remedy:
         return f"{remedy} If a cordoned node would do, open it again: {_UNCORDON}."
     return remedy

@@ -131,9 +131,9 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
     if origin is not None and origin.claim is not None:
         problems.append(Problem("spec.model.initFrom.claim", "is only for clusters; use file or federatedJob"))
     if spec.aggregator.storage.continue_from:
-        problems.append(Problem("spec.aggregator.storage.continueFrom", "is only for clusters; use --resume"))
+        problems.append(Problem("spec.aggregator.storage.continueFrom", "is only for clusters; use `fedjob resume`"))
     if spec.suspend:
-        problems.append(Problem("spec.suspend", "is only for clusters; interrupt the run, and continue with --resume"))
+        problems.append(Problem("spec.suspend", "is only for clusters; interrupt the run, then use `fedjob resume`"))
     return problems
 
 

@@ -206,8 +206,9 @@ class Reason(StrEnum):
         "GpuUnavailable",
         "A client that requested a GPU does not use it, or no node has a free GPU.",
         (
-            "Wait for a free GPU, request fewer `gpus`, use `clientPods: PerRound`, or an image whose trainer uses "
-            "GPUs. `device: Auto` also works without a GPU. See the guide to GPUs."
+            "If the pod has no node, wait for a free GPU, or see `fedjob doctor`. If the client has started, check its "
+            "driver, and use an image whose trainer uses GPUs. To train on the CPU, use `gpus: 0` in a job without "
+            "`device: GPU`. See the guide to GPUs."
         ),
         Trait.ACTIONABLE | Trait.NO_ROOM | Trait.REPORTED,
     )

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from fedjob import FedjobError
+from fedjob._cli.terminal import Terminal
 from fedjob._local.folder import RunFolder, choose
 
 
@@ -48,3 +49,15 @@ def test_the_files_of_a_running_job_stay_when_another_run_wants_its_folder():
             RunFolder(Path("here")).prepare()
 
         assert access.exists()
+
+
+def test_fedjob_resume_is_suggested_only_for_a_run_with_a_record_of_its_options(monkeypatch):
+    monkeypatch.setattr("fedjob._local.folder.observer", Terminal)
+    folder = RunFolder(Path("runs/a"))
+    folder.options_file.parent.mkdir(parents=True)
+    folder.job_file.touch()
+    with pytest.raises(FedjobError, match="already has a run; use "):
+        choose("a", folder.path, resume=False)
+    folder.options_file.touch()
+    with pytest.raises(FedjobError, match="already has a run; continue it with `fedjob resume "):
+        choose("a", folder.path, resume=False)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedjob._results.progress import notices
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob._results.progress import client_list, notices
+from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.inventory import ORDINARY
 from fedjob_protocol._codes.reasons import Reason
@@ -35,3 +35,16 @@ def test_a_persistent_problem_is_reported_even_if_the_reason_is_unchanged():
     assert printed(a_status(unreachable), a_status(WAITING)) == [f"Starting: {unreachable}"]
     more = unreachable.replace("1 of 2", "0 of 2").replace("client 1", "client 0: starting; client 1")
     assert printed(a_status(more), a_status(unreachable)) == []
+
+
+@pytest.mark.parametrize(("boot", "line"), [("a", "retrying round 3: attempt 2"), ("b", "continuing with round 3")])
+def test_a_resumed_round_does_not_read_like_a_failure(boot, line):
+    before = FederatedJobStatus(current_round=CurrentRound(number=3, boot_id="a"))
+    after = FederatedJobStatus(current_round=CurrentRound(number=3, attempt=2, boot_id=boot))
+    assert printed(after, before) == [line]
+
+
+def test_clients_are_listed_by_name_if_they_have_one():
+    groups = [{"name": "north", "replicas": 1}, {"name": "others", "replicas": 2}]
+    job = a_job().having(clientGroups=groups).committed(1).build()
+    assert client_list(job, [0, 1, 2]) == "north, client 1, 2"

@@ -53,7 +53,7 @@ def test_a_volume_on_a_drained_node_needs_uncordon(volume):
 def test_a_cordoned_node_is_mentioned_beside_any_other_cause():
     assert "uncordon" in remedy("1 Insufficient cpu", CORDON)
     found = remedy("1 Insufficient nvidia.com/gpu", CORDON, reason=Reason.GPU_UNAVAILABLE)
-    assert (found.startswith(Reason.GPU_UNAVAILABLE.remedy), "uncordon" in found) == (True, True)
+    assert (found.startswith("Wait for a free GPU"), "uncordon" in found) == (True, True)
 
 
 def test_a_toleration_is_the_remedy_only_if_all_nodes_have_taints():
@@ -65,3 +65,12 @@ def test_a_toleration_is_the_remedy_only_if_all_nodes_have_taints():
 
 def test_a_missing_device_class_is_named():
     assert "device class gpu in" in remedy("request g: device class gpu does not exist")
+
+
+def test_a_pod_that_waits_for_a_gpu_gets_other_advice_than_a_client_that_cannot_use_one():
+    reason = Reason.GPU_UNAVAILABLE
+    found = remedy("1 Insufficient nvidia.com/gpu", TAINT, reason=reason)
+    for words in ("fedjob doctor", "tolerations", "clientPods: PerRound", "gpus: 0"):
+        assert words in found
+    assert "Auto" not in found
+    assert scheduling_remedy(reason, f"client 0: {reason}: there is no NVIDIA driver") == reason.remedy

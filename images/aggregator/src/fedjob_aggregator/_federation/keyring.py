@@ -79,7 +79,7 @@ class Keyring:
 
 def advice_after_move(old: HubIdentity, new: HubIdentity) -> str:
     """Say what has changed, and what the sites have to do."""
-    rejoin = "each site needs a new invitation, and joins again with its state folder; then all confirm the new code"
+    rejoin = "each site needs a new invitation, and joins again with its state folder; then all confirm the new keys"
     has_same_tls = old.authority == new.authority and urlsplit(old.url).scheme == urlsplit(new.url).scheme
     if has_same_tls:
         change = f"the hub's address has changed from {old.url} to {new.url}"

@@ -91,7 +91,7 @@ def keys(
     output: Annotated[Literal["text", "json"], Parameter(alias="-o"), _NOT_FROM_ENV] = "text",
     where: FolderOptions = FolderOptions(),
 ) -> None:
-    """Show the sites of the federation, and a code to compare with them to verify the public keys.
+    """Show the sites of the federation, and a fingerprint to compare with them to verify the public keys.
 
     Args:
         output: Output format.
@@ -109,7 +109,7 @@ def keys(
 
 
 def confirm(
-    code: Annotated[list[str], _NOT_FROM_ENV],
+    fingerprint: Annotated[list[str], _NOT_FROM_ENV],
     /,
     *,
     without_secure_aggregation: Annotated[bool, _NOT_FROM_ENV] = False,
@@ -117,17 +117,17 @@ def confirm(
 ) -> None:
     """Trust the public keys of the federation's sites.
 
-    First check that `fedjob-client keys` shows the same code at every site.
+    First check that `fedjob-client keys` shows the same fingerprint at every site.
 
     Args:
-        code: The code that you have compared with the other sites, with dashes or spaces.
+        fingerprint: The fingerprint that you have compared with the other sites, with dashes or spaces.
         without_secure_aggregation: With fewer than three sites: agree to jobs without secure aggregation.
         where: The site's folder.
     """
     from fedjob_client._federation.key_lists import confirm_keys
 
     with _reporting():
-        confirm_keys(where.open(), "".join(code).strip(), agrees_to_plain_sums=without_secure_aggregation)
+        confirm_keys(where.open(), "".join(fingerprint).strip(), agrees_to_plain_sums=without_secure_aggregation)
 
 
 def forget(

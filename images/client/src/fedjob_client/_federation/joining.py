@@ -131,7 +131,7 @@ def _begin(
     hub = enrolment.hub
     say(f"This invitation lets the site {enrolment.site} join the federation {hub.federation} at {hub.url}.")
     if known:
-        say("The site has joined before. It gets a new key, so all sites have to confirm a new code.")
+        say("The site has joined before. It gets a new key, so all sites have to confirm a new fingerprint.")
     elif invitation.has_joined_before:
         say(LOST_FOLDER.format(site=enrolment.site, folder=folder.state_dir))
     if known and (known.hub.id, known.hub.key) != (hub.id, hub.key):

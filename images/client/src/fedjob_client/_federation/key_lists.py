@@ -1,7 +1,8 @@
 """Fetch, show and confirm a federation's list of public keys: the work of ``fedjob-client keys`` and ``confirm``.
 
 Secure aggregation is safe only if all sites have the same list, and the hub that sends it is not trusted. So the sites'
-people compare its *code*, a short digest, by another way. A list that an honest hub cannot have sent raises an *alarm*.
+people compare its fingerprint, the ``code``, by another way.
+A list that an honest hub cannot have sent raises an *alarm*.
 
 The site's `KeyRecord` has the newest list, the *accepted* ones, and any alarm. A list is accepted if a person has
 confirmed it, or if it differs from the last accepted one only by keys that their predecessors have signed.
@@ -31,8 +32,8 @@ ASK_SECONDS: Final = 15.0
 TRIES: Final = 5
 INVITED_FILE: Final = "invited.json"
 ALARM: Final = (
-    "ALARM: %s. There is no code to compare. Warn the other sites by a way that the coordinator does not control. "
-    "If the hub was restored from a backup, join with a new invitation"
+    "ALARM: %s. There is no fingerprint to compare. Warn the other sites by a way that the coordinator does not "
+    "control. If the hub was restored from a backup, join with a new invitation"
 )
 
 _log = logging.getLogger("fedjob_client.agent")
@@ -152,15 +153,15 @@ def show_keys(folder: AgentFolder, report: KeyReport) -> None:
     width = max(map(len, report.sites))
     for name, key in report.keys.items():
         say(f"  {name:{width}}  {key}{'  (this site)' if name == report.site else ''}")
-    say(*_news(report), "", f"Code: {report.code}", "")
+    say(*_news(report), "", f"Fingerprint: {report.code}", "")
     if report.confirmed:
         say("This list is confirmed.")
         return
     say(
         "This list is not confirmed, so jobs that need it wait.",
-        "Compare the code in one call, or on a mailing list that the coordinator does not control.",
-        "Every listed site has to tell its code itself. If all have the same, run:",
-        f"  {folder.command('confirm CODE')}",
+        "Compare the fingerprint in one call, or on a mailing list that the coordinator does not control.",
+        "Every listed site has to tell its fingerprint itself. If all have the same, run:",
+        f"  {folder.command('confirm FINGERPRINT')}",
     )
 
 
@@ -232,7 +233,7 @@ def accept_keys(folder: AgentFolder, keys: KeyList, *, lacks_secure_sums: bool) 
 def _news(report: KeyReport) -> list[str]:
     lines = [f"Since the last confirmed list, {change}." for change in report.changes]
     if report.invited:
-        lines.append(f"Still invited: {', '.join(report.invited)}. The code changes when a site joins.")
+        lines.append(f"Still invited: {', '.join(report.invited)}. The fingerprint changes when a site joins.")
     return lines
 
 
@@ -242,11 +243,13 @@ def _wrong_code(folder: AgentFolder, keys: KeyList, code: str) -> str:
     typed = sum(map(str.isalnum, code))
     length = sum(map(str.isalnum, keys.code))
     if typed != length:
-        return f"the code does not match: it has {typed} letters and digits instead of {length}; type all its groups"
+        problem = f"it has {typed} letters and digits instead of {length}"
+        return f"the fingerprint does not match: {problem}; type all its groups"
     if any(earlier.has_code(code) for earlier in folder.trust().accepted.values()):
-        return f"the code does not match: it is that of an earlier list of keys; {again}"
+        return f"the fingerprint does not match: it is that of an earlier list of keys; {again}"
     return (
-        f"the code does not match this site's list of keys ({', '.join(keys.parties)}), so nothing was confirmed. "
+        f"the fingerprint does not match this site's list of keys ({', '.join(keys.parties)}), "
+        "so nothing was confirmed. "
         f"It may be mistyped, or a site has joined or left since: {again}. If the codes still differ, the hub shows "
         "the sites different keys, with which it could read their sums; then no site should confirm"
     )

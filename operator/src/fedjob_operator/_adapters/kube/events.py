@@ -17,7 +17,7 @@ from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import EVENTS
 from fedjob_operator._adapters.kube.errors import ApiError
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator._api.types import ConditionType, Document, Phase
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._build.names import MANAGER
@@ -71,8 +71,7 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
     then = before.current_round
     # A round is retried in a further attempt, or with a new selection of clients, a resample.
     if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
-        text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
-        reportable.append(Change(reason="RoundRetried", message=text, is_warning=True))
+        reportable.append(_new_attempt(after, now, then))
     gpus = after.condition(ConditionType.GPUS_USED)
     gpus_before = before.condition(ConditionType.GPUS_USED)
     were_gpus_unused = gpus_before is not None and gpus_before.reason == Reason.GPU_UNUSED
@@ -82,6 +81,14 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
     if ignored_edit and ignored_edit != edit_warning(before):
         reportable.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
     return tuple(reportable)
+
+
+def _new_attempt(status: FederatedJobStatus, now: CurrentRound, then: CurrentRound) -> Change:
+    """Return the Event of a further attempt, which is no warning if the job was suspended during the one before."""
+    if then.started_at and status.released_at and then.started_at < status.released_at:
+        return Change(reason=Reason.RESUMED, message=f"continuing with round {now.number}", is_warning=False)
+    text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
+    return Change(reason="RoundRetried", message=text, is_warning=True)
 
 
 @dataclass(eq=False)

@@ -9,8 +9,9 @@ from collections.abc import Mapping
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import ConditionType
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import FetchInfo
-from fedjob_operator._core.state.clients import PodSlot, wanted_pods
+from fedjob_operator._core.state.clients import PodSlot, indexed_title, wanted_pods
 from fedjob_operator._core.state.conditions import set_condition
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.gpus import gpu_requests, is_on_cpu
@@ -53,7 +54,7 @@ def with_gpu_use(context: Context, status: FederatedJobStatus) -> FederatedJobSt
     is_cluster = context.platform.has_containers
     ready = (pod for pod in context.seen.pods if pod.phase is PodPhase.READY and (pod.role, pod.index) in requests)
     answers = {(pod.role, pod.index): infos[pod.incarnation] for pod in ready if pod.incarnation in infos}
-    if message := _complaint(answers, counts_cpu=is_cluster):
+    if message := _complaint(context.job, answers, counts_cpu=is_cluster):
         return set_condition(status, kind, Reason.GPU_UNUSED, message, holds=False, now=context.now)
     # The pod that used the CPU may be among those that have not answered, so wait for all. With clientPods PerRound,
     # they never all exist. There, any answer will do, unless the condition was set since the job last had no pods.
@@ -78,12 +79,12 @@ def _local_requests(context: Context) -> dict[PodSlot, int]:
     return {(PodRole.CLIENT, index): group.gpus for index, (group, _) in pods if group.gpus > 1}
 
 
-def _complaint(answers: Mapping[PodSlot, ClientInfo], *, counts_cpu: bool) -> str | None:
+def _complaint(job: FederatedJob, answers: Mapping[PodSlot, ClientInfo], *, counts_cpu: bool) -> str | None:
     """Return the message that names the pods with unused GPUs, grouped by cause; ``None`` if there are none."""
     on_cpu = dict[str, list[str]]()
     idle = dict[str, list[str]]()
     for (role, index), info in sorted(answers.items()):
-        name = f"client {index}" if role is PodRole.CLIENT else "the evaluator"
+        name = indexed_title(job, index) if role is PodRole.CLIENT else "the evaluator"
         if counts_cpu and is_on_cpu(info):
             on_cpu.setdefault(info.device_problem or "its log may say why", []).append(name)
         elif info.idle_gpus:

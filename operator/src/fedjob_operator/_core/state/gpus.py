@@ -14,6 +14,7 @@ from fedjob_operator._api.status import Gpus
 from fedjob_operator._api.types import as_object, entries
 from fedjob_operator._core.state.clients import (
     PodSlot,
+    indexed_title,
     needs_evaluator,
     wanted_pods,
 )
@@ -132,7 +133,8 @@ def clients_on_cpu(context: Context) -> str | None:
     on_cpu = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
     if not on_cpu:
         return None
-    return f"requested a GPU but computing on the CPU: client {shortened(on_cpu, 3)}"
+    titles = [indexed_title(context.job, index) for index in on_cpu]
+    return f"requested a GPU but computing on the CPU: {shortened(titles, 3)}"
 
 
 def gpu_requests(context: Context) -> dict[PodSlot, int]:

@@ -109,3 +109,11 @@ async def test_unwritten_events_do_not_pile_up():
         emitter.seconds += WINDOW_SECONDS
         emitter.emit(f"n{number}")
     assert emitter.count(result="dropped") == MAX_WAITING
+
+
+@pytest.mark.parametrize(("started", "expected"), [(5, ("Resumed", False)), (15, ("RoundRetried", True))])
+def test_only_the_attempt_that_a_suspension_ended_is_no_warning(started, expected):
+    before = status(current_round=CurrentRound(number=3, started_at=at(started)), released_at=at(10))
+    after = status(current_round=CurrentRound(number=3, attempt=2), released_at=at(10))
+    [(reason, _, is_warning)] = events(after, before)
+    assert (reason, is_warning) == expected

@@ -205,7 +205,7 @@ def test_a_run_gives_up_on_an_absent_hub_and_publishes_when_it_is_resumed():
     ((error, first),) = ends
     assert (error, first.is_published, len(world.hub.digests)) == (None, None, 1)
     assert "the sites do not have the results" in first.message
-    assert "--resume" in first.message
+    assert "`fedjob resume`" in first.message
 
 
 @pytest.mark.slow

@@ -109,3 +109,11 @@ def test_a_client_that_expects_to_use_its_gpus_is_asked_again_after_it_has_train
     memory.learn(only(step, FetchInfo), info(0, backend="gpu").model_copy(update={"idle_gpus": "uses 1 of 2"}))
     job, _ = settled(job, SeenBuilder(memory.look((client,))), platform=CLUSTER)
     assert job.status.condition("GpusUsed").reason == "GpuUnused"
+
+
+def test_a_site_on_the_cpu_is_called_by_its_name():
+    groups = [{"name": name, "replicas": 1, "gpus": 1} for name in ("north", "south")]
+    observed = seen().aggregator(committed=1).ready(0, 1)
+    job, _ = settled(a_job().having(clientGroups=groups).committed(1), observed, platform=CLUSTER)
+    for kind in ("GpusUsed", "ClientsReady"):
+        assert "on the CPU: north (client 0), south (client 1)" in job.status.condition(kind).message

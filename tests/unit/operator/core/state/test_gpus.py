@@ -44,7 +44,9 @@ def test_an_unused_gpu_is_reported_and_the_job_continues():
     status = computing("cpu", gpus=1)
     condition = status.condition(ConditionType.CLIENTS_READY)
     assert (condition.status, condition.reason) == (ConditionStatus.TRUE, Reason.GPU_UNAVAILABLE)
-    assert condition.message == "3 of 3 are ready; requested a GPU but computing on the CPU: client 0, 1, 2"
+    assert (
+        condition.message == "3 of 3 are ready; requested a GPU but computing on the CPU: client 0, client 1, client 2"
+    )
     assert status.reason == Reason.ROUND_IN_PROGRESS
     assert "computing on the CPU" in status.message
 

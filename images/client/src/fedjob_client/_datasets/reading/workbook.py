@@ -178,15 +178,16 @@ def _column(values: tuple[object, ...], settings: FileFormat) -> tuple[Arrow, _F
 def _sheet(workbook: CalamineWorkbook, wanted: str | None) -> CalamineSheet:
     sheets = [sheet for sheet in workbook.sheets_metadata if sheet.typ == SheetTypeEnum.WorkSheet]
     listed = shortened([repr(sheet.name) for sheet in sheets], 10)
+    remedy = f"set data.parameters.sheet to one of {listed}, as with --set spec.data.parameters.sheet=NAME"
     if wanted is not None:
         for sheet in sheets:
             if name_key(sheet.name) == name_key(wanted):
                 return workbook.get_sheet_by_name(sheet.name)
-        raise DataError(f"has no sheet {wanted!r}; set data.parameters.sheet to one of {listed}")
+        raise DataError(f"has no sheet {wanted!r}; {remedy}")
     visible = (workbook.get_sheet_by_name(sheet.name) for sheet in sheets if sheet.visible == SheetVisibleEnum.Visible)
     filled = list(islice((sheet for sheet in visible if sheet.height), 2))
     if len(filled) > 1:
-        raise DataError(f"has several filled sheets; set data.parameters.sheet to one of {listed}")
+        raise DataError(f"has several filled sheets; {remedy}")
     if not filled:
         raise DataError("is empty; expected a table")
     return filled[0]

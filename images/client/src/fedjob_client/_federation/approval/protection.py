@@ -21,7 +21,9 @@ from fedjob_protocol._federation.keys import KeyList
 from fedjob_protocol._policy.sum_rules import SUM_RULE, leak_objections, roster_leak, state_objections, weight_leak
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES, secure_aggregation
 
-_UNCONFIRMED: Final = "the site has yet to compare the code of `fedjob-client keys`, and run `fedjob-client confirm`"
+_UNCONFIRMED: Final = (
+    "the site has yet to compare the fingerprint of `fedjob-client keys`, and run `fedjob-client confirm`"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,7 +29,8 @@ from fedjob_protocol._tables.summary import IMAGES, TABLE, UNUSABLE, Kind
 
 def in_policy_terms(message: str, name: str) -> str:
     """Return a message of the reader with the keys of a policy instead of those of a manifest."""
-    return message.replace("data.parameters.", f"{dotted_key('data', name)}.")
+    prefix = f"{dotted_key('data', name)}."
+    return message.replace("spec.data.parameters.", "data.parameters.").replace("data.parameters.", prefix)
 
 
 def description(column: ColumnProfile) -> dict[str, Any]:

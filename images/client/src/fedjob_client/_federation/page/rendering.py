@@ -17,7 +17,7 @@ _STEPS_ON_THE_PAGE: Final = {
     r"run `fedjob-client show [^`]*`": "open it in the overview",
     r"with `fedjob-client show [^`]*`": "on its page",
     r"`fedjob-client jobs[^`]*`": "the overview",
-    r"`fedjob-client keys[^`]*`": "the code",
+    r"`fedjob-client keys[^`]*`": "the fingerprint",
 }
 
 
