@@ -75,6 +75,11 @@ def caveats(facts: JobAtSite) -> Iterator[str]:
     """Yield the sentences that follow the list of `what_leaves`."""
     if facts.job.keeps_comparison:  # training.localBaseline in a private job
         yield "The model that this site trains alone stays here, and so do its figures and the verdict."
+    yield from small_group_risks(facts)
+
+
+def small_group_risks(facts: JobAtSite) -> Iterator[str]:
+    """Yield the caveats on statistics that cover few patients."""
     if facts.is_screened:
         yield f"In this project, masked sums may cover fewer than {facts.min_cell} of this site's patients."
     if facts.consents.small_groups:

@@ -5,7 +5,7 @@ Its texts may come from another organisation. Whoever shows them removes control
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +14,8 @@ class Section:
 
     title: str
     lines: list[str]
+    needs_attention: bool = False
+    """Whether a summary points to it, since an ordinary job has no such section."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,19 +33,24 @@ class Screen:
     """Why it cannot be approved."""
     next_steps: list[str]
     """The commands for a terminal."""
+    summary: list[str] = field(default_factory=list)
+    """What a terminal shows ahead of the sections."""
 
     def lines(self) -> list[str]:
         """Return the screen for a terminal."""
-        lines = [self.title, *(f"  {fact}" for fact in self.facts), *section_lines(self.sections)]
+        lines = [self.title, *(f"  {fact}" for fact in self.facts)]
+        if self.summary:
+            lines += [*section_lines(section("In short", self.summary)), "", *self.next_steps]
+        lines += section_lines(self.sections)
         closing = [f"It cannot be approved: {self.obstacle}"] if self.obstacle else []
         closing += self.next_steps
         return [*lines, "", *closing] if closing else lines
 
 
-def section(title: str, lines: Iterable[str]) -> list[Section]:
+def section(title: str, lines: Iterable[str], *, needs_attention: bool = False) -> list[Section]:
     """Return one section, or none if it has no lines."""
     content = list(lines)
-    return [Section(title, content)] if content else []
+    return [Section(title, content, needs_attention)] if content else []
 
 
 def section_lines(sections: Iterable[Section]) -> list[str]:

@@ -80,6 +80,38 @@ def test_approve_takes_only_what_was_shown(site, typed):
     assert site.answer() == "Approved"
 
 
+def summary_in(text):
+    return text.partition("\nIn short\n")[2].partition("\nWhat it computes\n")[0]
+
+
+def test_show_begins_with_what_a_decision_needs(site):
+    site.edit(require=demand())
+    site.announce(a_study("ill ~ age + .site", privacy=SECURE | {"columns": [{"name": "age"}, {"name": "ill"}]}))
+    summary = summary_in(site.show())
+    for part in ("Who asks", "ill ~ age", "Columns: age, ill\n", "as totals", "Warning: With .site", "\nTo approve it"):
+        assert part in summary
+
+
+def test_the_summary_has_refusals_risks_and_changes(site):
+    site.announce(a_study("ill ~ age"))
+    site.approve()
+    site.announce(a_study("ill ~ I(age > 68)"))
+    summary = summary_in(site.show())
+    for part in ("the whole job. statistics.allowSmallGroups", "Warning: A dishonest", 'read "What differs'):
+        assert part in summary
+    site.announce(an_analysis(trainer="own:Trainer"))
+    assert "What is refused: the whole job" in summary_in(site.show())
+    site.announce(a_study("ill ~ age"), state="Failed")
+    assert "In short" not in site.show()
+
+
+def test_a_note_on_the_file_names_the_key_of_the_policy(site):
+    file = site.path / "rows.csv"
+    file.write_text(f"Export\n{file.read_text()}")
+    site.announce(a_study("ill ~ age"))
+    assert "for a title; if that is wrong, set data.patients.header in your policy" in site.show()
+
+
 def test_an_interrupted_job_leaves_its_name_to_a_new_one(site):
     site.announce(an_analysis(job_uid="a1"), state="Paused")
     site.announce(an_analysis(job_uid="a2"))

@@ -33,8 +33,7 @@ def computation_lines(analysis: JobScope, policy: SitePolicy, mandate: Mandate |
     """Yield the lines of the section."""
     config = analysis.config
     entry = policy.data.get(config.data.name, SiteData())
-    site_parameters = entry.model_extra or {}
-    data_parameters = {**config.data.parameters, **site_parameters}
+    data_parameters = _data_parameters(config, policy)
     terms = site_terms(policy) if mandate else None  # the site's limits matter only for a job that it allows
     yield from _purpose(analysis, data_parameters, terms)
     if config.baseline:
@@ -51,6 +50,22 @@ def computation_lines(analysis: JobScope, policy: SitePolicy, mandate: Mandate |
     for title, value in _settings(analysis).items():
         if value:
             yield f"{title}: {literal(value)}"
+
+
+def purpose_and_columns(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
+    """Yield the lines that the summary repeats, which leave out the settings of a training."""
+    analysis = mandate.analysis
+    data_parameters = _data_parameters(analysis.config, policy)
+    purpose, *details = _purpose(analysis, data_parameters, site_terms(policy))
+    yield f"What for: {purpose}"
+    if not analysis.config.traits.trains:
+        yield from (f"  {line}" for line in details)
+    yield from _columns(mandate, data_parameters)
+
+
+def _data_parameters(config: ClientConfig, policy: SitePolicy) -> dict[str, object]:
+    site_parameters = policy.data.get(config.data.name, SiteData()).model_extra or {}
+    return {**config.data.parameters, **site_parameters}
 
 
 def _purpose(analysis: JobScope, data_parameters: Mapping[str, object], terms: SiteTerms | None) -> Iterator[str]:

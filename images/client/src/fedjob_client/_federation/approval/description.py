@@ -16,13 +16,13 @@ from fedjob_client._policy.mandate import Mandate, differences
 from fedjob_client._policy.policy import Allowance, SitePolicy
 from fedjob_client._program.sends import announced_facts
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._policy.what_leaves import caveats, what_leaves
+from fedjob_protocol._policy.what_leaves import caveats, small_group_risks, what_leaves
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
 
 _RISK_OF_ALLOWANCE: Final = {
-    Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own figures.",
+    Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own statistics.",
     Allowance.UNEQUAL_WEIGHTS: "Sites may have different weights. A total can then show small values of this site.",
 }
 """The warning for each exception to secure aggregation that a policy may list in ``allow``."""
@@ -36,6 +36,20 @@ def described(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -
         sections += section("What leaves this site", _sent(analysis, policy))
         sections += section("How that is protected", _protection(policy, mandate))
     return sections
+
+
+def runs_foreign_code(analysis: JobScope) -> bool:
+    """Return whether code that is not fedjob's would read the site's data."""
+    config = analysis.config
+    return bool(analysis.code or config.trainer or config.site_algorithm.name not in STRATEGIES)
+
+
+def warnings_of(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
+    """Yield the sentences of the description that say what a job's statistics can reveal."""
+    config = mandate.config
+    yield from _aggregation_risks(config.privacy or Privacy(), policy, mandate)
+    yield from policy_of(config).risks(config)
+    yield from small_group_risks(announced_facts(policy, mandate.analysis))
 
 
 def summary_of(analysis: JobScope) -> str:
@@ -90,12 +104,10 @@ def _partners(analysis: JobScope) -> Iterator[str]:
 
 
 def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
-    config = analysis.config
-    runs_foreign_code = analysis.code or config.trainer or config.site_algorithm.name not in STRATEGIES
-    if runs_foreign_code:
+    if runs_foreign_code(analysis):
         yield "Code that is not fedjob's decides that. If it is honest, it sends only this:"
     else:
-        yield "The rows stay here. These figures are computed from them, and go to the coordinator:"
+        yield "The rows stay here. These statistics are computed from them, and go to the coordinator:"
     facts = announced_facts(policy, analysis)
     for line in what_leaves(facts):
         yield f"- {line}"
@@ -105,21 +117,27 @@ def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
 def _protection(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     config = mandate.config
     privacy = config.privacy or Privacy()
-    yield from _masks(privacy, policy, mandate)
+    yield from _masks(privacy)
+    yield from _aggregation_risks(privacy, policy, mandate)
     yield from policy_of(config).risks(config)
     yield from _noise(privacy, evaluates=mandate.analysis.evaluates)
     rules = "The project's rules apply" if mandate.project else "The site's policy applies whatever you approve"
     yield f"{rules}, and each message has a line in the audit log."
 
 
-def _masks(privacy: Privacy, policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
+def _masks(privacy: Privacy) -> Iterator[str]:
     if privacy.secure_aggregation is None:
-        yield "No secure aggregation: the coordinator sees this site's own figures, and the report may show them."
+        yield "No secure aggregation: the coordinator sees this site's own statistics, and the report may show them."
+        return
+    yield "Secure aggregation: the statistics are masked, and the coordinator can read only the totals of all sites."
+    yield f"A total has at least {privacy.secure_aggregation.min_parties} parties."
+
+
+def _aggregation_risks(privacy: Privacy, policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
+    if privacy.secure_aggregation is None:
         if not privacy.of_unit(PrivacyUnit.RECORD):
             yield "A dishonest coordinator can choose questions whose answers reveal single patients."
         return
-    yield "Secure aggregation: the figures are masked, and the coordinator can read only the totals of all sites."
-    yield f"A total has at least {privacy.secure_aggregation.min_parties} parties."
     if mandate.project:  # its own screen has the risks
         return
     yield "This site's number of rows is not masked. Totals of two similar jobs can still reveal a patient."

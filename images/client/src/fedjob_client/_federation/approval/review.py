@@ -20,6 +20,7 @@ from fedjob_client._federation.approval.comparison import kept_comparison
 from fedjob_client._federation.approval.description import changes, described, exception_lines, summary_of
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._federation.approval.rosters import other_rosters
+from fedjob_client._federation.approval.summary import summary_lines
 from fedjob_client._federation.approval.trial import findings
 from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
@@ -119,19 +120,27 @@ class Review:
             facts = list(self._facts(record, policy))
             sections = self._description(record, policy, prospect.mandate)
             self._store.write(_as_shown(record, prospect.mandate))
+        obstacle = prospect.message if record.is_open and prospect.mandate is None else None
+        refusal = obstacle
         if prospect.mandate and record.is_open and not prospect.mandate.project:  # a project's rules need all sites
-            trial = findings(policy, prospect.mandate, self._folder.state_dir)
+            trial, refusal = findings(policy, prospect.mandate, self._folder.state_dir)
             sections += section("A trial on this site's rows (only you see this)", trial)
         current = assess(self._store, record, policy, self._folder.trust())
         can_approve = record.is_open and prospect.mandate is not None and current != prospect
+        if current.verdict is Verdict.REFUSED:
+            refusal = refusal or current.message
+        sections += self._differences(record, prospect)
+        summary = list(summary_lines(record, policy, prospect.mandate, refusal))
+        summary += [f'Before you decide, read "{part.title}" below.' for part in sections if part.needs_attention]
         return Screen(
             title=_title(record),
             facts=facts,
-            sections=sections + self._differences(record, prospect),
+            summary=summary if record.is_open else [],
+            sections=sections,
             digest=record.notice.analysis,
             can_approve=can_approve,
             can_reject=record.is_open and record.rejection is None,
-            obstacle=prospect.message if record.is_open and prospect.mandate is None else None,
+            obstacle=obstacle,
             next_steps=list(self._next_steps(record, current, can_approve=can_approve)),
         )
 
@@ -332,13 +341,13 @@ class Review:
         request = record.notice.request
         if request and request.exception:
             lines = exception_lines(request.researcher, request.exception, self._last_refusal(request.subject))
-            sections += section("It asks for an exception", lines)
+            sections += section("It asks for an exception", lines, needs_attention=True)
         sections += described(analysis, policy, mandate)
         if mandate and analysis.code:
-            sections += section("Code that would run on this computer", review_lines(mandate))
+            sections += section("Code that would run on this computer", review_lines(mandate), needs_attention=True)
         if record.is_open:
             rosters = other_rosters(self._store, record, analysis)
-            sections += section("What it reveals together with earlier jobs", rosters)
+            sections += section("What it reveals together with earlier jobs", rosters, needs_attention=True)
         return sections
 
     def _differences(self, record: JobRecord, prospect: Assessment) -> list[Section]:
@@ -359,7 +368,7 @@ class Review:
             before = ", ".join(approval.columns or ["all"])
             after = ", ".join(prospect.mandate.columns or ["all"])
             lines.append(f"offered columns: {before} -> {after} (the job gets new ones only with a new approval)")
-        return section("What differs from the approved analysis", lines)
+        return section("What differs from the approved analysis", lines, needs_attention=True)
 
     def _next_steps(self, record: JobRecord, current: Assessment, *, can_approve: bool) -> Iterator[str]:
         if not record.is_open:

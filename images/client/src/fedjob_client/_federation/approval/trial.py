@@ -5,9 +5,12 @@ from a job that was never approved. The job's *mandate* has the conditions under
 """
 
 import os
+import re
 from pathlib import Path
+from typing import Final
 
 from fedjob_client._federation.folder import AgentFolder
+from fedjob_client._federation.offer.warnings import in_policy_terms
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import JobPolicy, under_mandate
 from fedjob_client._policy.mandate import Mandate
@@ -15,6 +18,10 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, explained
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._privacy.accountant import MAX_TRAININGS
+
+_FORMAT_NOTE: Final = re.compile(
+    r"(?P<note>.*) \((?P<key>data\.parameters\.(?:header|subheader|footer|delimiter|encoding|decimal))\)"
+)
 
 
 def policy_to_check(site: SitePolicy, state_dir: Path) -> SitePolicy:
@@ -25,11 +32,11 @@ def policy_to_check(site: SitePolicy, state_dir: Path) -> SitePolicy:
     return JobPolicy.model_construct(**dict(site), waives_secure_sums=agreed_to_plain_sums)
 
 
-def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> list[str]:
-    """Return the lines that `fedjob-client check` adds to the consent screen, for a job that the policy allows."""
+def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> tuple[list[str], str | None]:
+    """Return the trial's lines for a job that the policy allows, and the reason if the rows would cause a refusal."""
     analysis = mandate.analysis
     if analysis.code:
-        return ["The job was not tried, since that would run its code."]
+        return ["The job was not tried, since that would run its code."], None
     prepare_environment(os.environ)  # has to come before NumPy is imported
     from fedjob_client._checks.member import site_values  # noqa: PLC0415 - imports NumPy
     from fedjob_client._checks.spending import Plan  # noqa: PLC0415
@@ -42,8 +49,18 @@ def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> list[str]
         config = permitted(job_policy, mandate.config)  # the job as the site would run it
         lines = site_values(job_policy, config, plan, lambda: state_dir)  # reads the rows
     except ClientError as error:
-        return [
+        lines = [
             f"The site would refuse the job: {explained(error)}",
             "Once the job is approved, the coordinator learns of this refusal.",
         ]
-    return lines or ["The site would accept the job."]
+        return lines, explained(error)
+    lines = [_with_policy_key(line, analysis.config.data.name) for line in lines]
+    return lines or ["The site would accept the job."], None
+
+
+def _with_policy_key(line: str, data_set: str) -> str:
+    """Name the policy's key at the end of a note on the file's format, since a site cannot edit the manifest."""
+    found = _FORMAT_NOTE.fullmatch(line)
+    if found is None:
+        return line
+    return in_policy_terms(f"{found['note']}; if that is wrong, set {found['key']} in your policy", data_set)

@@ -1,0 +1,43 @@
+"""Write the lines with which ``fedjob-client show`` begins: who asks, for which columns, and what would leave.
+
+Some people read no further, so the summary repeats the job's warnings, and never promises more than the sections below.
+"""
+
+from collections.abc import Iterator
+
+from fedjob_client._federation.approval.computation import purpose_and_columns
+from fedjob_client._federation.approval.description import runs_foreign_code, warnings_of
+from fedjob_client._federation.approval.records import JobRecord
+from fedjob_client._federation.screen import literal
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_protocol._privacy.settings import secure_aggregation
+
+
+def summary_lines(record: JobRecord, policy: SitePolicy, mandate: Mandate | None, refusal: str | None) -> Iterator[str]:
+    """Summarise an open job. It has a mandate if the policy allows it, but the rows may still cause a refusal."""
+    if record.project:
+        yield f"Who asks: the researcher {literal(record.researcher)}, in the project {literal(record.project)}"
+    else:
+        yield "Who asks: the federation's coordinator"
+    if mandate is not None:
+        yield from purpose_and_columns(policy, mandate)
+        yield from _leaving(mandate)
+        yield from (f"Warning: {line}" for line in warnings_of(policy, mandate))
+    if refusal:
+        yield f"What is refused: the whole job. {refusal}"
+    elif mandate is not None:
+        yield "What is refused: nothing so far that stops the job. Your rules still apply while it runs."
+
+
+def _leaving(mandate: Mandate) -> Iterator[str]:
+    config = mandate.config
+    if runs_foreign_code(mandate.analysis):
+        yield "What leaves: the job runs code that is not fedjob's, which can send anything that it reads."
+        return
+    model = "a model trained on your data, and " if config.traits.trains else ""
+    yield f"What leaves: {model}statistics such as counts and sums, but no rows. The full list is below."
+    if secure_aggregation(config.privacy):
+        yield "Who sees it: the coordinator, who gets the sums as totals over the sites (secure aggregation)."
+    else:
+        yield "Who sees it: the coordinator, who can tell this site's part from those of the others."
