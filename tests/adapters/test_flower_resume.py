@@ -97,6 +97,18 @@ def test_a_server_that_is_killed_during_a_training_is_resumed(tmp_path):
     assert_as_in_flower(tmp_path)
 
 
+def test_resume_continues_an_interrupted_app_from_another_folder(tmp_path):
+    app = write_app(tmp_path / "app", COUNTING + STAGES)
+    (app / "pause-1").touch()
+    with live_run(app, app / "run") as run:
+        run.wait_until((app / "paused").exists, "the pause", 180)
+        run.signal(signal.SIGINT)
+        assert run.finish() == 130, run.output
+    done = fedjob("resume", "app/run", cwd=tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert_as_in_flower(app)
+
+
 def test_a_run_without_its_server_keeps_its_spec_and_the_state_of_clients(tmp_path):
     write_app(tmp_path, COUNTING + main_of("note(FedAvg().start(grid, model(), 2))"))
     (tmp_path / "crash-2").touch()

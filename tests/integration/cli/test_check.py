@@ -58,6 +58,11 @@ def test_tables_that_do_not_fit_end_the_check(check, tmp_path):
     assert result["data"]["errors"]
 
 
+def test_the_storage_size_of_a_draft_does_not_excuse_a_missing_file(check, tmp_path):
+    (tmp_path / "north.csv").unlink()
+    assert "north.csv" in check(TABLES | {"aggregator": {"storage": {"size": "1Gi"}}}, code=2)
+
+
 def test_a_missing_file_is_a_mistake_unless_the_job_is_for_a_cluster(check, tmp_path):
     (tmp_path / "north.csv").unlink()
     assert check(TABLES, "-o", "json", code=2)["problems"][0]["path"] == "spec.clientGroups[0].data.path"

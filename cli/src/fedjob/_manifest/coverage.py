@@ -14,7 +14,10 @@ from fedjob_protocol._registry.builtin import STRATEGIES
 
 def is_for_cluster(job: FederatedJob) -> bool:
     """Return whether a job has settings for a cluster, whose images and volumes may have what this machine lacks."""
-    return bool(local_notes(job) or problems_here(job))
+    fields = {note.path for note in local_notes(job)}
+    if job.spec.aggregator.storage.model_fields_set <= {"size"}:  # the draft of a fine-tuning has it, wherever it runs
+        fields.discard("spec.aggregator.storage")
+    return bool(fields or problems_here(job))
 
 
 def needed_here(job: FederatedJob, problems: Iterable[Problem]) -> list[Problem]:
