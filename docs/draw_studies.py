@@ -20,7 +20,7 @@ from playwright.sync_api import sync_playwright
 import fedjob
 
 DOCS: Final = Path(__file__).resolve().parent
-PICTURES: Final = DOCS / "images"
+PICTURES: Final = DOCS / "pictures"
 RUNS: Final = {"regression": "older", "survival": "cox", "prediction": "prediction"}
 """The run that each guide's first commands make."""
 PYTHON_GUIDES: Final = ("survival", "effects", "risk-models", "plans", "report")
