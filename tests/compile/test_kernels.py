@@ -24,7 +24,7 @@ def launch(tmp_path):
         library = tmp_path / "libcuda.so.1"
         subprocess.run(["cc", "-shared", "-fPIC", *flags, "-o", library, HERE / "libcuda.c", "-ldl"], check=True)
         (tmp_path / "libcuda.so").symlink_to(library)  # Numba tries this name first, and could find a real driver
-        sources = f"{ROOT / 'protocol/src'}:{ROOT / 'images/client/src'}"
+        sources = ":".join(str(ROOT / folder / "src") for folder in ("protocol", "workloads", "images/client"))
         variables = {"LD_LIBRARY_PATH": str(tmp_path), "PYTHONPATH": sources, "PATH": os.defpath}
         variables["NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"] = "0"
         command = [ROOT / ENVIRONMENTS[cuda] / "bin/python", HERE / "launch.py", what]
