@@ -250,6 +250,6 @@ def _wrong_code(folder: AgentFolder, keys: KeyList, code: str) -> str:
     return (
         f"the fingerprint does not match this site's list of keys ({', '.join(keys.parties)}), "
         "so nothing was confirmed. "
-        f"It may be mistyped, or a site has joined or left since: {again}. If the codes still differ, the hub shows "
+        f"It may be mistyped, or a site has joined or left since: {again}. If they still differ, the hub shows "
         "the sites different keys, with which it could read their sums; then no site should confirm"
     )
