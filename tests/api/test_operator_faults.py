@@ -110,7 +110,10 @@ def test_an_invalid_edit_during_operator_downtime_blocks_only_that_job(cluster, 
     cluster.submit(namespace, a_job("sane"))
 
     cluster.until_phase(namespace, "sane", "Complete")
-    for name in NONSENSE:
+    # This edit can be parsed, so its job goes on with the accepted spec.
+    (warning,) = wait_until(lambda: cluster.status(namespace, "another-group").get("warnings"), "a warning")
+    assert "the edit of spec.clientGroups has no effect" in warning["message"]
+    for name in NONSENSE.keys() - {"another-group"}:
         wait_until(lambda name=name: refusal(cluster, namespace, name), f"what is wrong with {name}")
     assert refusal(cluster, namespace, "strange")
     assert tracebacks(operator) == []
