@@ -1,8 +1,8 @@
 """`make test-all`: run the suites that have not passed for these files yet, and end with a table.
 
-A pass holds until a file that the suite depends on changes. It depends on a page, on the counts of faults or on a
-test module if its run has read that. It always depends on every other file, since the programs that it starts may read
-any. A new file ends all passes.
+A pass holds until a file that the suite depends on changes. It depends on a test module, or on a page, a PNG or the
+fault counts of the manual, if its run has read that. It always depends on every other file, since the programs that it
+starts may read any. A new file ends all passes.
 """
 
 import argparse
@@ -22,7 +22,7 @@ RESULTS = Path(".cache/test-all")
 COUNTS_VARIABLE = "TEST_ALL_COUNTS"
 """Names the file to which each process of pytest appends a line of JSON: its counts, or the files it has ``read``."""
 COUNTS = ("passed", "failed", "skipped")
-COUNTS_ONLY_IF_READ = re.compile(r"(docs/.*|[A-Z]+)\.md|docs/results/faults\.json|tests/.*/test_\w+\.py")
+COUNTS_ONLY_IF_READ = re.compile(r"(docs/.*|[A-Z]+)\.md|docs/.*\.png|docs/results/faults\.json|tests/.*/test_\w+\.py")
 
 
 def git(*words):
@@ -51,7 +51,7 @@ class Recorder:
         sys.addaudithook(self._note_page)
 
     def _note_page(self, event, arguments):
-        if event == "open" and str(arguments[0]).endswith((".md", "faults.json")):
+        if event == "open" and str(arguments[0]).endswith((".md", ".png", "faults.json")):
             self._pages.add(Path(arguments[0]).resolve())
 
     def _append(self, entry):

@@ -3,7 +3,7 @@
 import re
 import shutil
 import sys
-from itertools import permutations
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -54,7 +54,9 @@ def test_a_pass_does_not_count_for_other_files(change):
     assert (run("good"), run("good")) == ((0, ["good"]), (0, []))
 
 
-@pytest.mark.parametrize(("read", "other"), list(permutations(["docs/page.md", "docs/results/faults.json"])))
+@pytest.mark.parametrize(
+    ("read", "other"), list(pairwise(["docs/a.md", "docs/a.png", "docs/results/faults.json", "docs/a.md"]))
+)
 def test_a_pass_outlasts_a_commit_and_changes_of_the_pages_and_tests_that_it_has_not_read(read, other):
     for name in (read, other, "tests/__init__.py", "tests/a/__init__.py", "tests/b/test_b.py"):
         Path(name).parent.mkdir(parents=True, exist_ok=True)
