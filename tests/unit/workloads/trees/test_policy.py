@@ -89,7 +89,9 @@ def test_check_and_approval_say_what_histograms_show(tmp_path, privacy, told):
     analysis = an_analysis(model={"name": "trees"}, data=job.data, strategy="Boosting", privacy=privacy, **BOOSTING)
     assert hospital.announce(analysis) == "AwaitingApproval"
     assert 'It grows boosted decision trees to predict the column "ill".' in (shown := hospital.show())
-    assert (shown.count(told), "would refuse" in shown) == (1, False)
+    summary, _, details = shown.partition("What is refused: nothing")
+    assert (summary.count(told), details.count(told)) == (1, 1)
+    assert "would refuse" not in shown
 
     site = Member(tmp_path, trainers=LISTED, strict=False).site
     assert told in "\n".join(disclosures(site, permitted(site, job)))
