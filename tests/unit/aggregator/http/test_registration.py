@@ -118,6 +118,16 @@ async def test_a_leaving_member_is_absent_at_once_even_if_its_last_poll_ends_lat
     assert [client["state"] for client in (await api.get("/clients"))["clients"]] == ["connected"], "it came back"
 
 
+async def test_a_member_on_its_way_back_after_a_restart_is_not_listed_as_lost(tmp_path):
+    async with running(tmp_path, **SECRETS) as api:
+        await register(api)
+    async with running(tmp_path, **SECRETS) as api:
+        listing = asyncio.create_task(api.get("/clients"))
+        await asyncio.wait([listing], timeout=0.3)
+        await poll(api, token=token_of("boot-1"))
+        assert [client["state"] for client in (await listing)["clients"]] == ["connected"]
+
+
 async def test_a_client_token_grants_access_to_that_client_only(tmp_path):
     async with running(tmp_path, **SECRETS) as api:
         _, answer = await register(api)

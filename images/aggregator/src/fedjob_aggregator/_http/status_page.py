@@ -257,6 +257,7 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         summary = f"Federated Learning server running. Status: {desk.state}"
         if "text/plain" in accepted and "text/html" not in accepted:
             return PlainTextResponse(summary)
+        await registrations.settled()  # otherwise all would seem lost just after a restart
         listed = registrations.shown()
         return _render(
             "status.html",
@@ -273,6 +274,7 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     async def clients(request: Request) -> Response:
         """Return the registered clients, oldest first."""
         check_reader(request.headers)
+        await registrations.settled()
         return answer(ListedClients(clients=registrations.shown()))
 
     @router.post("/aggregate", **described(AggregateAnswer, takes=AggregateRequest))
@@ -297,6 +299,7 @@ def roster_routes(service: Service) -> APIRouter:
             check_reader(request.headers)
         elif not registrations.admits(token):
             raise Refusal(ErrorCode.BAD_TOKEN, f"send a registration token in the header {routes.TOKEN_HEADER}")
+        await registrations.settled()
         hidden = {"client_url": None, "host": ""}
         return answer(ListedClients(clients=[item.model_copy(update=hidden) for item in registrations.shown()]))
 
