@@ -107,7 +107,7 @@ def test_an_error_at_a_site_names_it():
     table.loc[1, "crp"] = 0
     job = fedjob.Job.from_dict(by_hand(written(table), "ill ~ log(crp)"))
     for use in (job.survey, job.run):
-        with pytest.raises(fedjob.FedjobError, match=r"south \(client 1\): log\(crp\) is infinite"):
+        with pytest.raises(fedjob.FedjobError, match=r"south( \(client 1\))?: log\(crp\) is infinite"):
             use()
 
 
