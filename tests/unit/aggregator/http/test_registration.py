@@ -48,6 +48,8 @@ async def test_a_poll_returns_the_round_and_the_number_of_connected_clients(api)
     await register(api, "http://other:8001", "boot-2")
     status, answer = await poll(api)
     assert (status, answer["client"], answer["round"], answer["connected"]) == (200, 0, None, 2)
+    await register(api, "http://third:8001", "boot-3")
+    assert (await poll(api))[1]["connected"] == 3
     await api.initialise()
     await api.open(1, clients=2)
     assert (await poll(api))[1]["round"] == 1

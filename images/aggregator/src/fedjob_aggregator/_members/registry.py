@@ -130,7 +130,6 @@ class Registrations:
         self._wall_clock = wall_clock
         self._clock = clock
         self._writing = asyncio.Lock()
-        self._counted_at = -math.inf
         self._count = 0
         self._warned_at = -math.inf
         self._began = clock()
@@ -139,6 +138,7 @@ class Registrations:
 
     def _load(self, entries: Iterable[Registration]) -> None:
         """Replace all entries."""
+        self._counted_at = -math.inf
         self._entries = {entry.identity: entry for entry in entries}
         self._identity_by_boot_id = {entry.boot_id: entry.identity for entry in self._entries.values() if entry.boot_id}
         self._changed.set()
@@ -380,13 +380,16 @@ class Registrations:
         before = self._entries.get(entry.identity)
         if before is not None:
             self._identity_by_boot_id.pop(before.boot_id or "", None)
+            self._count -= before.is_connected(self._counted_at)
+        self._count += entry.is_connected(self._counted_at)
         self._entries[entry.identity] = entry
         if entry.boot_id is not None:
             self._identity_by_boot_id[entry.boot_id] = entry.identity
         self._changed.set()
 
     def _remove(self, entry: Registration) -> None:
-        del self._entries[entry.identity]
+        removed = self._entries.pop(entry.identity)
+        self._count -= removed.is_connected(self._counted_at)
         self._identity_by_boot_id.pop(entry.boot_id or "", None)
 
     # Signs of life
@@ -486,7 +489,7 @@ class Registrations:
         return sum(entry.is_connected(now) for entry in self._entries.values())
 
     def about_connected(self) -> int:
-        """Return the number of connected clients, which is counted at most once per second."""
+        """Return the number of connected clients. One that arrives counts at once, and a loss within a second."""
         now = self._clock()
         if now - self._counted_at >= 1.0:
             self._counted_at = now
