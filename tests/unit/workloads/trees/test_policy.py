@@ -88,7 +88,8 @@ def test_check_and_approval_say_what_histograms_show(tmp_path, privacy, told):
     job = trees(privacy=privacy, classes=2)
     analysis = an_analysis(model={"name": "trees"}, data=job.data, strategy="Boosting", privacy=privacy, **BOOSTING)
     assert hospital.announce(analysis) == "AwaitingApproval"
-    assert 'It grows boosted decision trees to predict the column "ill".' in (shown := hospital.show())
+    shown = hospital.show()
+    assert 'It grows boosted decision trees to predict the column "ill".' in shown
     summary, _, details = shown.partition("What is refused: nothing")
     assert (summary.count(told), details.count(told)) == (1, 1)
     assert "would refuse" not in shown
