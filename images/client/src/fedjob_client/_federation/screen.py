@@ -15,7 +15,7 @@ class Section:
     title: str
     lines: list[str]
     needs_attention: bool = False
-    """Whether a summary points to it, since an ordinary job has no such section."""
+    """True for an unusual section, which the summary tells the reader to check."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +34,7 @@ class Screen:
     next_steps: list[str]
     """The commands for a terminal."""
     summary: list[str] = field(default_factory=list)
-    """What a terminal shows ahead of the sections."""
+    """Lines that a terminal prints before the sections."""
 
     def lines(self) -> list[str]:
         """Return the screen for a terminal."""
