@@ -56,14 +56,10 @@ def test_a_job_from_its_submission_to_its_model(cluster, home, call, tmp_path):
     (curves,) = (tmp_path / "curves" / "j").iterdir()
     assert b"metrics/loss" in curves.read_bytes()
 
-    wait_until(lambda: cluster.pods(home, "j", "server"), "a server")
     (tmp_path / "rows.csv").write_text("1,0,0\n0,1,0\n")
-
-    def asked():
-        predicted = call("predict", "j", "--inputs", "rows.csv", "-o", "json", program=str(PROGRAMS / "kubectl-fedjob"))
-        return predicted if predicted.returncode == 0 else None
-
-    answer = json.loads(wait_until(asked, "a server that is ready").stdout)
+    predicted = call("predict", "j", "--inputs", "rows.csv", "-o", "json", program=str(PROGRAMS / "kubectl-fedjob"))
+    assert predicted.returncode == 0, predicted.stderr
+    answer = json.loads(predicted.stdout)
     assert (len(answer["outputs"]), answer["round"]) == (2, status["best"]["round"])
     for replicas in (2, 0):
         cluster.change(home, "j", serve={"replicas": replicas})

@@ -15,6 +15,7 @@ from click.testing import CliRunner
 import fedjob
 from fedjob._cli.commands import root
 from fedjob._cluster import doctor
+from fedjob._cluster.job import ClusterJob
 from tests.chart.helm import CHART, Helm, HelmError
 from tests.support.cluster import apiserver
 from tests.support.cluster.cluster import Cluster
@@ -231,7 +232,6 @@ def test_every_command_works(installed, tmp_path):
     check("report", "j --file report.html", "report.html")
     check("model show", "j", "digest: sha256:")
     check("model pull", "j", "digest: sha256:")
-    wait_until(lambda: fedjob.open("j", kubeconfig=tenant.kubeconfig).status.serving, "the model server")
     check("predict", "j --inputs new.csv", "")
     wait_until(lambda: not cluster.pods(HOME, "j", "client"), "the end of the clients")
     check("logs", "j --role client", "[pod/j-client-1-0/client, deleted]")
@@ -271,3 +271,27 @@ def test_the_python_api_works(installed, tmp_path):
     federation.remove("north")
     federation.rotate()
     assert (len(federation.sites()), len(federation.catalogue())) == (2, 0)
+
+
+def test_a_prediction_waits_for_the_model_server(installed, tmp_path, monkeypatch):
+    document = a_table_job(tmp_path) | {"metadata": {"name": "w"}}
+    document["spec"]["suspend"] = True
+    run = fedjob.Job.from_dict(document).submit(kubeconfig=installed.kubeconfig)
+    inputs = tmp_path / "new.csv"
+    with pytest.raises(fedjob.ClusterError, match="servers start when it is complete"):
+        run.predict(inputs)
+
+    def scale(replicas):
+        change = json.dumps({"spec": {"serve": {"replicas": replicas}}})
+        done = installed.cluster.server.kubectl("patch", "federatedjob", "w", "-n", HOME, "--type=merge", "-p", change)
+        assert done.returncode == 0, done.stderr
+
+    scale(0)
+    run.resume().wait()
+    scale(1)
+    assert len(run.predict(inputs)) == 2
+
+    monkeypatch.setattr(ClusterJob, "ready_pods", lambda *_: [])
+    monkeypatch.setattr("fedjob._cluster.job.START_SECONDS", 0)
+    with pytest.raises(fedjob.ClusterError, match="no server that is ready after 0 s"):
+        run.predict(inputs)

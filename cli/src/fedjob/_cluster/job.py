@@ -20,7 +20,7 @@ from typing_extensions import override
 from fedjob._cluster.client import UNREACHABLE, Cluster, parse_job, parsed
 from fedjob._errors import ClusterError, FedjobError
 from fedjob._local.http import ANSWER_SECONDS, BLOCK_BYTES
-from fedjob._observer import OnBytes, observer, warn
+from fedjob._observer import OnBytes, observer, option, warn
 from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, JOBS, PODS, SECRETS
 from fedjob_operator._api.types import ConditionType, Document
 from fedjob_operator._api.v1alpha1 import (
@@ -41,7 +41,7 @@ from fedjob_protocol.aggregator_api import LoggedFailure, LoggedFailures, RoundL
 SERVED: Final = timedelta(minutes=10)
 """Time for which a finished job runs its aggregator again."""
 START_SECONDS: Final = 300.0
-"""Timeout for the start of that aggregator."""
+"""Timeout for the start of that aggregator, or of a model server."""
 LOOK_SECONDS: Final = 0.5
 PAGE_ROUNDS: Final = 1000
 """Rounds that are read at a time."""
@@ -236,6 +236,25 @@ class ClusterJob:
                 shown = message
             time.sleep(LOOK_SECONDS)
         return pod
+
+    def model_server(self, job: FederatedJob) -> Document:
+        """Return the pod of a model server. They only start once the job is complete, so wait for the first.
+
+        Raises:
+            ClusterError: If the job is not complete, or no server gets ready.
+        """
+        problem = f"job {self.name} has no server that is ready"
+        remedy = f"select a model with {option('--checkpoint')} to predict on this machine"
+        deadline = time.monotonic() + START_SECONDS
+        with observer().waiting(f"waiting for a model server of job {self.name}"):
+            while not (servers := self.ready_pods(job, "server")):
+                if not job.status.holds(ConditionType.COMPLETE):
+                    raise ClusterError(f"{problem}: its servers start when it is complete; {remedy}")
+                if time.monotonic() > deadline:
+                    where = f"see the Deployment {self.name}-serve"
+                    raise ClusterError(f"{problem} after {START_SECONDS:.0f} s; {where}, or {remedy}")
+                time.sleep(LOOK_SECONDS)
+        return servers[0]
 
     def _read(self, job: FederatedJob, path: str) -> bytes:
         """Read a path of the aggregator, and show the progress if that takes long.

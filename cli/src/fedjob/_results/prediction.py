@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from fedjob._cluster.job import ClusterJob
-from fedjob._errors import ClusterError, FedjobError, ResultError, UsageError, file_errors
+from fedjob._errors import FedjobError, ResultError, UsageError, file_errors
 from fedjob._local.code import MODULES_FOLDER, Code
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import call
@@ -153,12 +153,9 @@ def _model_file(source: Source, job: FederatedJob, model: int | Path | bytes, sc
 
 
 def _predict_on_server(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
-    servers = source.ready_pods(job, "server")
-    if not servers:
-        hint = "wait for it, or download the model with `fedjob model pull`"
-        raise ClusterError(f"job {source.name} has no server that is ready; {hint}")
+    server = source.model_server(job)
     ask = _prepared_requests(job, inputs)
-    reply = ask(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part))
+    reply = ask(lambda part: source.call(server, CLIENT_PORT, inputs.path, **part))
     records: list[RoundRecord] = []
     if job.status.survey is not None:
         with suppress(FedjobError):  # the aggregator of a finished job may be gone; then classes lack their spelling
