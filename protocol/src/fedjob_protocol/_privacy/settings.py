@@ -118,7 +118,7 @@ class Privacy(Message):
 
 
 def secure_aggregation(privacy: Privacy | None) -> SecureAggregation | None:
-    """Return the settings of secure aggregation, if a job has them."""
+    """Return the settings of secure aggregation, if a job uses it."""
     return privacy.secure_aggregation if privacy else None
 
 

@@ -51,7 +51,7 @@ def submit_command(
     federation: str | None,
     **options: Any,
 ) -> None:
-    """Create the job in FILE on a cluster, with its code.
+    """Send the job in FILE, with its code, to a cluster or a hub.
 
     Exit code 2: wrong manifest or code, nothing was created.
     """

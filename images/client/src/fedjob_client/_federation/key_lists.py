@@ -210,7 +210,7 @@ def key_warnings(folder: AgentFolder, keys: KeyList, report: KeyReport) -> list[
     if needs_plain_sums(folder, keys):
         lines += [
             f"Secure aggregation cannot hide fewer than {MIN_PARTIES} sites: each can subtract its part from the sum.",
-            "Without them, the coordinator sees this site's own sums. A third site brings the demand back.",
+            "Without it, the coordinator sees this site's own sums. Once a third site joins, it is required again.",
         ]
     return lines
 

@@ -60,6 +60,14 @@ def test_only_the_archive_with_the_digest_can_be_approved(site, bringing):
         site.approve()
 
 
+def test_the_screen_promises_nothing_that_code_can_break(site, bringing):
+    site.announce(**bringing())
+    text = site.show()
+    assert "your rules do not bind it" in text.partition("\nWhat it computes\n")[0]
+    for promise in ("rules still apply", "policy applies", "but no rows", "brings no code"):
+        assert promise not in text
+
+
 async def test_code_runs_only_in_the_member_from_the_archive_and_on_offered_columns(site, bringing):
     job = bringing({"spare.py": "# \u202e"})
     assert site.announce(**job) == "AwaitingApproval: a person has to approve its code"

@@ -92,6 +92,15 @@ def test_show_begins_with_what_a_decision_needs(site):
         assert part in summary
 
 
+def test_the_summary_names_all_readers_and_the_audit_log_has_its_columns(site):
+    site.announce(a_study("ill ~ age"))
+    summary = summary_in(site.show())
+    for part in ("Data: patients", "Columns: age, ill\n", "brings no code", "may show this site's own figures"):
+        assert part in summary
+    site.approve()
+    assert site.audit()[-1]["columns"] == ["age", "ill"]
+
+
 def test_the_summary_has_refusals_risks_and_changes(site):
     site.announce(a_study("ill ~ age"))
     site.approve()

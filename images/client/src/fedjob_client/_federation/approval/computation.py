@@ -60,6 +60,7 @@ def purpose_and_columns(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     yield f"What for: {purpose}"
     if not analysis.config.traits.trains:
         yield from (f"  {line}" for line in details)
+    yield f"Data: {analysis.config.data.name}"
     yield from _columns(mandate, data_parameters)
 
 

@@ -121,6 +121,9 @@ def _protection(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     yield from _aggregation_risks(privacy, policy, mandate)
     yield from policy_of(config).risks(config)
     yield from _noise(privacy, evaluates=mandate.analysis.evaluates)
+    if runs_foreign_code(mandate.analysis):
+        yield "Code that is not fedjob's can get around these protections, the site's policy and the audit log."
+        return
     rules = "The project's rules apply" if mandate.project else "The site's policy applies whatever you approve"
     yield f"{rules}, and each message has a line in the audit log."
 

@@ -17,7 +17,13 @@ from typing import Any
 from fedjob_client._federation.approval.assessment import Assessment, assess, if_approved
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
-from fedjob_client._federation.approval.description import changes, described, exception_lines, summary_of
+from fedjob_client._federation.approval.description import (
+    changes,
+    described,
+    exception_lines,
+    runs_foreign_code,
+    summary_of,
+)
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._federation.approval.rosters import other_rosters
 from fedjob_client._federation.approval.summary import summary_lines
@@ -28,6 +34,7 @@ from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.projects.review import ProjectReview
 from fedjob_client._federation.results import has_results
 from fedjob_client._federation.screen import Screen, Section, literal, section, section_lines
+from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
 from fedjob_client._policy.policy import SitePolicy
@@ -124,7 +131,7 @@ class Review:
         refusal = obstacle
         if prospect.mandate and record.is_open and not prospect.mandate.project:  # a project's rules need all sites
             trial, refusal = findings(policy, prospect.mandate, self._folder.state_dir)
-            sections += section("A trial on this site's rows (only you see this)", trial)
+            sections += section("A trial on this site's rows (the trial itself sends nothing)", trial)
         current = assess(self._store, record, policy, self._folder.trust())
         can_approve = record.is_open and prospect.mandate is not None and current != prospect
         if current.verdict is Verdict.REFUSED:
@@ -162,7 +169,8 @@ class Review:
             sections = self._description(record, policy, prospect.mandate) + self._differences(record, prospect)
             columns = prospect.mandate.columns
             code = prospect.mandate.analysis.code
-            self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=columns)
+            usable = _usable_columns(prospect.mandate)
+            self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=usable)
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
             self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
             with reporting_write_errors(prospect.mandate.folder):
@@ -381,6 +389,13 @@ class Review:
             yield f"To approve it: {self._folder.command(f'approve {uid}')}"
         if record.rejection is None:
             yield f"To reject it:  {self._folder.command(f'reject {uid}')}"
+
+
+def _usable_columns(mandate: Mandate) -> tuple[str, ...] | None:
+    """Return those of the offered columns that a job may use. Its settings do not bind foreign code."""
+    if mandate.columns is None or runs_foreign_code(mandate.analysis):
+        return mandate.columns
+    return tuple(filter(column_filter(mandate.config), mandate.columns))
 
 
 def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:

@@ -20,24 +20,32 @@ def summary_lines(record: JobRecord, policy: SitePolicy, mandate: Mandate | None
         yield f"Who asks: the researcher {literal(record.researcher)}, in the project {literal(record.project)}"
     else:
         yield "Who asks: the federation's coordinator"
+    has_code = mandate is not None and runs_foreign_code(mandate.analysis)
     if mandate is not None:
-        yield from purpose_and_columns(policy, mandate)
-        yield from _leaving(mandate)
+        yield from _with_code(policy, mandate) if has_code else _built_in(policy, mandate)
         yield from (f"Warning: {line}" for line in warnings_of(policy, mandate))
     if refusal:
         yield f"What is refused: the whole job. {refusal}"
-    elif mandate is not None:
+    elif mandate is not None and not has_code:
         yield "What is refused: nothing so far that stops the job. Your rules still apply while it runs."
 
 
-def _leaving(mandate: Mandate) -> Iterator[str]:
+def _with_code(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
+    yield "What runs: code that is not fedjob's. There is no sandbox, and your rules do not bind it."
+    yield "What leaves: whatever that code sends, to anyone. It can read all of this user's files."
+    yield "The job claims the following, which only its code can confirm:"
+    yield from (f"  {line}" for line in purpose_and_columns(policy, mandate))
+
+
+def _built_in(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     config = mandate.config
-    if runs_foreign_code(mandate.analysis):
-        yield "What leaves: the job runs code that is not fedjob's, which can send anything that it reads."
-        return
+    yield from purpose_and_columns(policy, mandate)
+    yield "What runs: the job brings no code."
     model = "a model trained on your data, and " if config.traits.trains else ""
     yield f"What leaves: {model}statistics such as counts and sums, but no rows. The full list is below."
     if secure_aggregation(config.privacy):
         yield "Who sees it: the coordinator, who gets the sums as totals over the sites (secure aggregation)."
+        yield "  The other sites get the report."
     else:
         yield "Who sees it: the coordinator, who can tell this site's part from those of the others."
+        yield "  The other sites get the report, which may show this site's own figures."
