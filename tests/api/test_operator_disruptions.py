@@ -16,7 +16,8 @@ LOW = "The node was low on resource: memory."
 
 
 def running(cluster, namespace, name):
-    wait_until(lambda: name in cluster.pod_names(namespace, "j") and cluster.pid((namespace, name)), name)
+    """Wait for the process, since the node learns of a pod later than the API server."""
+    wait_until(lambda: (namespace, name) in cluster.programs(), name)
     return namespace, name
 
 
