@@ -20,9 +20,11 @@ from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTe
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
 from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
 from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._schemas.study_settings import COX, FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
+from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent import rules, wording
@@ -105,6 +107,8 @@ class StudyPolicy(WorkloadPolicy):
         if study := _valid_study(job):
             is_masked = secure_aggregation(job.privacy) is not None
             yield from dict.fromkeys(line for _, fit in _fits(study) for line in _risks(fit, is_masked=is_masked))
+            if study.subset and not is_screened(job.project, job.privacy):
+                yield f"The coordinator learns this site's exact number of complete rows with {study.subset.text}."
 
     @override
     def readable_parameters(self, job: ClientConfig) -> dict[str, str]:
@@ -184,6 +188,8 @@ def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
         yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
     if is_masked and (setting := rules.omitting_sites(study)):
         yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
+    if any(study_input.kind is InputKind.SUBSET_COLUMN for study_input in study_inputs(fit)):
+        yield "The check of the subset's columns also describes the patients whom the subset excludes."
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:

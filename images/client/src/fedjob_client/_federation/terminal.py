@@ -1,5 +1,6 @@
 """Print for the person at a site, and ask for consent. Control characters from other sites never reach the terminal."""
 
+import os
 import sys
 from contextlib import suppress
 
@@ -8,9 +9,14 @@ from fedjob_protocol.wire import printable
 
 
 def say(*lines: str) -> None:
-    """Print lines at once, also into a pipe."""
-    sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
-    sys.stdout.flush()
+    """Print lines at once, also into a pipe. Exit if its reader has gone, as ``head`` does."""
+    try:
+        sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
+        sys.stdout.flush()
+    except BrokenPipeError:
+        with open(os.devnull, "wb") as nowhere:  # noqa: PTH123 - a device
+            os.dup2(nowhere.fileno(), sys.stdout.fileno())  # Python flushes once more as it exits
+        sys.exit(1)
 
 
 def require_consent(question: str, option: str, *, is_given: bool) -> None:

@@ -103,7 +103,7 @@ class Entry(BaseModel):
     inputs."""
     told: dict[str, Any] | None = None
     """The content, such as the number of ``examples`` and the metrics. Updates are not copied, and ``...`` stands for
-    summaries, sums and seeds."""
+    summaries, sums and seeds. ``blank`` has the columns that the job declares, without any figure."""
     message_bytes: int | None = None
     """Size of the request's body."""
     digest: str | None = None

@@ -42,8 +42,9 @@ def labelled(**parameters):
     return {"name": "patients", "parameters": {"label": "ill"} | parameters}
 
 
-def a_study(formula, **changes):
-    naming = ClientConfig.naming(StrategySettings(name="Study", parameters={"formula": formula}))
+def a_study(formula, *, subset=None, **changes):
+    parameters = {"formula": formula} | ({"subset": subset} if subset else {})
+    naming = ClientConfig.naming(StrategySettings(name="Study", parameters=parameters))
     return an_analysis(model={"name": "none"}, data={"name": "patients"}, strategy="Study", **naming, **changes)
 
 

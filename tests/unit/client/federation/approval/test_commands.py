@@ -1,6 +1,9 @@
 """The commands by which a person reads and decides on jobs."""
 
 import json
+import os
+import subprocess
+import sys
 from datetime import UTC, datetime
 
 import pytest
@@ -9,6 +12,7 @@ from fedjob_client._command import main
 from fedjob_client._federation.approval.description import described
 from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.jobs import SiteJobs
+from fedjob_protocol._policy.workload import policy_of
 from tests.unit.client.federation.approval.hospital import (
     COLUMNS,
     SECURE,
@@ -90,6 +94,32 @@ def test_show_begins_with_what_a_decision_needs(site):
     summary = summary_in(site.show())
     for part in ("Who asks", "ill ~ age", "Columns: age, ill\n", "as totals", "Warning: With .site", "\nTo approve it"):
         assert part in summary
+
+
+@pytest.mark.parametrize("subset", ["weight > 60", None])
+def test_the_summary_says_what_a_subset_reveals_despite_the_masks(site, subset):
+    site.edit(require=demand())
+    privacy = SECURE | {"columns": [{"name": "age"}, {"name": "ill"}]}
+    site.announce(a_study("ill ~ age", subset=subset, privacy=privacy))
+    summary = summary_in(site.show())
+    for warning in ("this site's exact number of complete rows with weight > 60.", "whom the subset excludes"):
+        assert (warning in summary) == bool(subset)
+
+
+@pytest.mark.parametrize("privacy", [SECURE, None])
+def test_a_project_warns_of_the_size_of_a_subset_only_without_masks(privacy):
+    job = a_study("ill ~ age", subset="weight > 60", privacy=privacy).config.model_copy(update={"project": "heart"})
+    assert any("exact number" in line for line in policy_of(job).risks(job)) == (privacy is None)
+
+
+def test_a_closed_pipe_causes_no_traceback(site):
+    site.announce(a_study("ill ~ age"))
+    reader, writer = os.pipe()
+    os.close(reader)
+    words = [sys.executable, "-m", "fedjob_client", "jobs", "--state-dir", site.path]
+    with os.fdopen(writer, "wb") as pipe:
+        ended = subprocess.run(words, stdout=pipe, stderr=subprocess.PIPE, text=True, check=False)
+    assert (ended.returncode, ended.stderr) == (1, "")
 
 
 def test_the_summary_names_all_readers_and_the_audit_log_has_its_columns(site):

@@ -11,3 +11,18 @@ def test_the_outcome_is_listed_once_whatever_its_spelling(columns, listed):
     entry = Entry.model_construct(task="analyse", job_uid="one", sent_bytes=0, columns=columns, outcome="Ill")
     (job,) = events([entry, entry])
     assert job.columns == listed
+
+
+@pytest.mark.parametrize("told", [{"examples": 46}, {"ready": {"examples": {"0": 46}}}])
+@pytest.mark.parametrize(("project", "plain"), [(None, {"the number of rows in use"}), ("heart", set())])
+def test_the_row_count_beside_a_masked_sum_is_listed_as_plain(told, project, plain):
+    masked = {"sent_bytes": 80, "privacy": {"masked": "Update"}}
+    (job,) = events([Entry.model_construct(task="analyse", job_uid="one", told=told, project=project, **masked)])
+    assert (job.masked_bytes, job.plain_contents) == (80, plain)
+
+
+def test_a_seed_does_not_count_as_masked():
+    seed = Entry.model_construct(task="reveal", job_uid="one", sent_bytes=32, privacy={"masked": "Update"})
+    (job,) = events([seed])
+    assert (job.masked_bytes, job.plain_bytes) == (0, 0)
+    assert job.plain_contents == {"the sums' seeds, which open only the totals"}

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from cyclopts import App, Parameter
 
 from fedjob_client._federation.options import FolderOptions
-from fedjob_client._federation.terminal import require_consent
+from fedjob_client._federation.terminal import require_consent, say
 from fedjob_client.errors import ClientError
 from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.wire import printable
@@ -50,7 +50,7 @@ def jobs(
         entries, job_problems = review.jobs(project.removeprefix("project/") if project else None)
     problems += job_problems
     if output == "json":
-        print(json.dumps([*map(_like_job, projects), *entries], indent=2))
+        say(*json.dumps([*map(_like_job, projects), *entries], indent=2).splitlines())
     else:
         _print(_listing(projects, entries))
     if problems:
@@ -184,6 +184,6 @@ def _print(lines: Iterable[str]) -> None:
     for line in map(printable, lines):
         has_command = line.startswith("To ")  # as in "To approve ...", which has to stay in one piece for copying
         if sys.stdout.isatty() and not has_command:
-            print(wrapper.fill(line))
+            say(*wrapper.fill(line).split("\n"))
         else:
-            print(line)
+            say(line)

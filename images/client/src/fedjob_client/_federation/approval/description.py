@@ -143,7 +143,7 @@ def _aggregation_risks(privacy: Privacy, policy: SitePolicy, mandate: Mandate) -
         return
     if mandate.project:  # its own screen has the risks
         return
-    yield "This site's number of rows is not masked. Totals of two similar jobs can still reveal a patient."
+    yield "This site's number of rows in use is not masked. Totals of two similar jobs can still reveal a patient."
     # The most specific rule applies: one with keys in the policy, one with this job's keys, or the general demand.
     rule = policy.require.secure_aggregation or mandate.rule or policy.require.federation_rule
     if rule is not None:

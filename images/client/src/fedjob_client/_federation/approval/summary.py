@@ -45,7 +45,8 @@ def _built_in(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     yield f"What leaves: {model}statistics such as counts and sums, but no rows. The full list is below."
     if secure_aggregation(config.privacy):
         yield "Who sees it: the coordinator, who gets the sums as totals over the sites (secure aggregation)."
-        yield "  The other sites get the report."
+        yield "  The other sites get pooled statistics, the final model and the report."
     else:
         yield "Who sees it: the coordinator, who can tell this site's part from those of the others."
-        yield "  The other sites get the report, which may show this site's own figures."
+        yield "  The other sites get pooled statistics, the final model and the report."
+        yield "  The report may show this site's own figures."

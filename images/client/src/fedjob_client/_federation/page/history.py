@@ -68,7 +68,11 @@ class LoggedEvent:
         """Count a line."""
         self.last = entry
         self.messages += 1
-        if entry.privacy and entry.privacy.get("masked"):
+        if _tells_row_count(entry):
+            self.plain_contents.add("the number of rows in use")
+        if entry.task == "reveal" and entry.sent_bytes:  # it belongs to a masked sum, but has no mask itself
+            self.plain_contents.add("the sums' seeds, which open only the totals")
+        elif entry.privacy and entry.privacy.get("masked"):
             self.masked_bytes += entry.sent_bytes
         elif content := _plain_content(entry):
             self.plain_contents.add(content)
@@ -134,6 +138,13 @@ def _plain_content(entry: Entry) -> str:
     if entry.task == "init" and entry.sent_bytes:
         return "the untrained model"
     return str((entry.privacy or {}).get("only", ""))
+
+
+def _tells_row_count(entry: Entry) -> bool:
+    if entry.project:  # under masks, its messages have a placeholder for the count
+        return False
+    told = entry.told or {}
+    return "examples" in (told.get("ready") or told)
 
 
 def _is_by_person(entry: Entry) -> bool:
