@@ -90,7 +90,7 @@ class StudyPolicy(WorkloadPolicy):
             return
         yield f"A statistical study. It {wording.model_in_words(study.main)}."
         yield f"So it estimates how the outcome {_outcome_text(study)} depends on the terms after the ~."
-        yield "It also describes these columns, as in Table 1 of a paper."
+        yield "It also describes the columns that it uses, as in Table 1 of a paper."
         if study.derived:
             yield f"It defines {wording.definitions(study)}."
         for description in wording.further_models(study):
@@ -107,8 +107,8 @@ class StudyPolicy(WorkloadPolicy):
         if study := _valid_study(job):
             is_masked = secure_aggregation(job.privacy) is not None
             yield from dict.fromkeys(line for _, fit in _fits(study) for line in _risks(fit, is_masked=is_masked))
-            if study.subset and not is_screened(job.project, job.privacy):
-                yield f"The coordinator learns this site's exact number of complete rows with {study.subset.text}."
+            if not is_screened(job.project, job.privacy):
+                yield from _revealed_counts(study)
 
     @override
     def readable_parameters(self, job: ClientConfig) -> dict[str, str]:
@@ -188,8 +188,18 @@ def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
         yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
     if is_masked and (setting := rules.omitting_sites(study)):
         yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
+    if is_masked and study.site_estimates:
+        yield f"If the policy allows estimates by site, this site's effect of {study.by} shows despite the masks."
     if any(study_input.kind is InputKind.SUBSET_COLUMN for study_input in study_inputs(fit)):
         yield "The check of the subset's columns also describes the patients whom the subset excludes."
+
+
+def _revealed_counts(study: StudyParameters) -> Iterator[str]:
+    """Name the counts that masks do not hide: the weight of the site's sums, and the census's ``by_client``."""
+    lead = "The coordinator learns this site's exact number of complete rows"
+    if study.models:
+        yield f"{lead} for each model, and how many rows any of them uses. That can show how the models overlap."
+    yield from dict.fromkeys(f"{lead} with {model.subset.text}." for model in study.plan.values() if model.subset)
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:

@@ -42,8 +42,8 @@ def labelled(**parameters):
     return {"name": "patients", "parameters": {"label": "ill"} | parameters}
 
 
-def a_study(formula, *, subset=None, **changes):
-    parameters = {"formula": formula} | ({"subset": subset} if subset else {})
+def a_study(formula, *, study=None, **changes):
+    parameters = {"formula": formula} | (study or {})
     naming = ClientConfig.naming(StrategySettings(name="Study", parameters=parameters))
     return an_analysis(model={"name": "none"}, data={"name": "patients"}, strategy="Study", **naming, **changes)
 

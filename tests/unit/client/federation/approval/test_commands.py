@@ -100,7 +100,7 @@ def test_show_begins_with_what_a_decision_needs(site):
 def test_the_summary_says_what_a_subset_reveals_despite_the_masks(site, subset):
     site.edit(require=demand())
     privacy = SECURE | {"columns": [{"name": "age"}, {"name": "ill"}]}
-    site.announce(a_study("ill ~ age", subset=subset, privacy=privacy))
+    site.announce(a_study("ill ~ age", study={"subset": subset}, privacy=privacy))
     summary = summary_in(site.show())
     for warning in ("this site's exact number of complete rows with weight > 60.", "whom the subset excludes"):
         assert (warning in summary) == bool(subset)
@@ -108,8 +108,22 @@ def test_the_summary_says_what_a_subset_reveals_despite_the_masks(site, subset):
 
 @pytest.mark.parametrize("privacy", [SECURE, None])
 def test_a_project_warns_of_the_size_of_a_subset_only_without_masks(privacy):
-    job = a_study("ill ~ age", subset="weight > 60", privacy=privacy).config.model_copy(update={"project": "heart"})
+    analysis = a_study("ill ~ age", study={"subset": "weight > 60"}, privacy=privacy)
+    job = analysis.config.model_copy(update={"project": "heart"})
     assert any("exact number" in line for line in policy_of(job).risks(job)) == (privacy is None)
+
+
+@pytest.mark.parametrize(
+    ("study", "warning"),
+    [
+        ({"models": [{"name": "heavy", "subset": "weight > 60"}]}, "exact number of complete rows with weight > 60."),
+        ({"models": [{"name": "crude", "formula": "ill ~ arm"}]}, "exact number of complete rows for each model"),
+        ({"by": "arm", "siteEstimates": True}, "this site's effect of arm shows despite the masks"),
+    ],
+)
+def test_a_study_warns_of_masked_sums_that_have_a_place_for_each_site(study, warning):
+    job = a_study("ill ~ age + arm", study=study, privacy=SECURE).config
+    assert any(warning in line for line in policy_of(job).risks(job))
 
 
 def test_a_closed_pipe_causes_no_traceback(site):

@@ -78,7 +78,10 @@ def _validation(facts: StudyAtSite) -> Iterator[str]:
 METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
     Output(
         name="each further model of a plan",
-        content="The client sends the same figures for that model's rows. Of Table 1, it sends the outcome by group.",
+        content=(
+            "The client sends the same figures for that model's rows. Of Table 1, it sends the outcome by group. "
+            "Outside a project, masks do not hide the site's number of complete rows for each model."
+        ),
         limits="Every model has to pass the rules, and [the models are compared](disclosure.md).",
         lines=_further_model,
     ),

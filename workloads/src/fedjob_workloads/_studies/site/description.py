@@ -32,7 +32,7 @@ def check_lines(config: ClientConfig, trainer: Trainer) -> list[str] | None:
     lines.append(f"sent before round 1, about the complete rows{masked}:")
     lines += column_lines(summary)
     if masked and not is_screened(config.project, config.privacy):
-        lines.append("the number of complete rows itself is sent without a mask")
+        lines.append("masks do not hide any model's number of complete rows")
     return lines
 
 
