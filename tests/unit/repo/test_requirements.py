@@ -1,5 +1,6 @@
 """Pinned, hash-checked requirements without addresses, and one version for all distributions."""
 
+import os
 import re
 import tomllib
 from importlib.metadata import version
@@ -181,3 +182,18 @@ def test_every_distribution_supports_the_same_pythons_and_has_the_same_licence(f
 def test_every_distribution_has_a_readme():
     for folder in DISTRIBUTIONS:
         assert (ROOT / folder / Path(project(folder)["project"]["readme"])).is_file()
+
+
+def test_building_the_wheel_searches_no_folder_of_the_checkout(monkeypatch):
+    searched = []
+    scandir = os.scandir
+    builder = WheelBuilder(str(ROOT))
+
+    def noting(folder):
+        searched.append(str(folder))
+        assert Path(folder) == ROOT  # fail at once, since a link may lead to the whole disk
+        return scandir(folder)
+
+    monkeypatch.setattr(os, "scandir", noting)
+    assert list(builder.recurse_selected_project_files()) == []
+    assert searched
