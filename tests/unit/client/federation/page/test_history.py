@@ -14,11 +14,17 @@ def test_the_outcome_is_listed_once_whatever_its_spelling(columns, listed):
 
 
 @pytest.mark.parametrize("told", [{"examples": 46}, {"ready": {"examples": {"0": 46}}}])
-@pytest.mark.parametrize(("project", "plain"), [(None, {"the number of rows in use"}), ("heart", set())])
-def test_the_row_count_beside_a_masked_sum_is_listed_as_plain(told, project, plain):
+@pytest.mark.parametrize("project", [None, "heart"])
+def test_the_row_count_beside_a_masked_sum_is_listed_as_plain(told, project):
     masked = {"sent_bytes": 80, "privacy": {"masked": "Update"}}
     (job,) = events([Entry.model_construct(task="analyse", job_uid="one", told=told, project=project, **masked)])
-    assert (job.masked_bytes, job.plain_contents) == (80, plain)
+    assert (job.masked_bytes, job.plain_contents) == (80, {"the number of rows in use"})
+
+
+@pytest.mark.parametrize("told", [{"examples": 1}, {"ready": {"examples": {"0": 1}}}, {"examples": None}])
+def test_the_placeholder_of_a_project_is_no_row_count(told):
+    (job,) = events([Entry.model_construct(task="status", job_uid="one", told=told, project="heart")])
+    assert not job.plain_contents
 
 
 def test_a_seed_does_not_count_as_masked():

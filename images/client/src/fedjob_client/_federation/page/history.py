@@ -141,10 +141,13 @@ def _plain_content(entry: Entry) -> str:
 
 
 def _tells_row_count(entry: Entry) -> bool:
-    if entry.project:  # under masks, its messages have a placeholder for the count
-        return False
     told = entry.told or {}
-    return "examples" in (told.get("ready") or told)
+    examples = (told.get("ready") or told).get("examples")
+    counts = set(examples.values()) if isinstance(examples, dict) else {examples}
+    counts.discard(None)
+    if entry.project:  # under masks, its messages have 1 in place of the count
+        counts.discard(1)
+    return bool(counts)
 
 
 def _is_by_person(entry: Entry) -> bool:
