@@ -6,6 +6,7 @@ this process has started the job, a *runner* is the thread that runs it.
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -346,16 +347,20 @@ class Run:
             plan = plan_of(plan.home, plan.code, source.path, options, resume=True)
             if overrides:
                 start = _restart(source, overrides)
-            self._attach(start, plan, options)
+            with self._attached(start, plan, options):
+                return self if wait is False else self.wait()
         return self if wait is False else self.wait()
 
-    def _attach(self, start: Start, plan: Plan, options: RunArguments) -> None:
-        """Start the job in a thread, and make this object refer to that run."""
+    @contextmanager
+    def _attached(self, start: Start, plan: Plan, options: RunArguments) -> Iterator[None]:
+        """Start the job in a thread, and make this object refer to that run. If the block raises, the job stops."""
         runner = start(plan)
-        self._source = RunFolder(runner.started().path)
-        self._runner = runner
-        self._started = (start, plan, options)
-        self._code = plan.code
+        with runner.attended():
+            self._source = RunFolder(runner.started().path)
+            self._runner = runner
+            self._started = (start, plan, options)
+            self._code = plan.code
+            yield
 
     def delete(self) -> list[str]:
         """Delete a stopped local run with its models, or a job on a cluster; return the volumes that are kept."""
@@ -410,8 +415,8 @@ def launch(start: Start, plan: Plan, options: RunArguments, *, wait: bool, on_ro
     if on_round and not wait:
         raise UsageError("on_round is called while you wait; with wait=False, pass it to Run.wait")
     run = Run(RunFolder(plan.runs))  # a placeholder, until the start has chosen the run's folder
-    run._attach(start, plan, options)
-    return run.wait(on_round=on_round) if wait else run
+    with run._attached(start, plan, options):
+        return run.wait(on_round=on_round) if wait else run
 
 
 def _restart(folder: RunFolder, overrides: Sequence[str]) -> Start:

@@ -9,7 +9,7 @@ import shlex
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -104,8 +104,11 @@ def run(options: RunOptions, forks: ForkServer) -> int:
     gc.freeze()  # the garbage collector then skips the imported modules, which saves a quarter of a second
     with observed_by(_RunTerminal(options)):
         runner = _start(options, forks)
-    with suppress(KeyboardInterrupt), runner.attended():  # on Ctrl-C, stops the job and waits for its end
-        runner.join()
+    try:
+        with runner.attended():  # on Ctrl-C, stops the job and waits for its end
+            runner.join()
+    except KeyboardInterrupt:
+        runner.stop()  # Ctrl-C may have come just before the block
     try:
         return 0 if runner.result().status.phase is Phase.COMPLETE else EXIT_FAILED
     except JobStoppedError as error:

@@ -47,7 +47,7 @@ MAX_CLAIMS: Final = 100
 
 
 def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
-    """Check a job, download its data, and start it."""
+    """Check a job, download its data, and return its runner, which the caller attends."""
     job, plan = checked(job, plan)
     return Runner(partial(run_job, job, plan), forks)
 

@@ -147,6 +147,7 @@ class RequestedRuns:
                     raise JobStoppedError("interrupted")
                 runner = Runner(partial(run_job, job, plan), forks)
                 self._runners.add(runner)
+                runner.start()
             try:
                 return runner.result()
             finally:

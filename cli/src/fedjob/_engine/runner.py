@@ -23,7 +23,9 @@ WAKE_SECONDS: Final = 0.2
 
 
 class Runner:
-    """Calls ``work`` in a new thread.
+    """Calls ``work`` in a new thread, once it is started or attended.
+
+    If the work began at once, Ctrl-C could reach the caller before it has the runner, and nothing would stop the work.
 
     Args:
         work: Runs a job, and returns it.
@@ -37,12 +39,14 @@ class Runner:
         self._lock = threading.Lock()
         self._stoppers: list[Callable[[], object]] = []
         self._is_stopped = False
+        self._may_start = threading.Event()
         self._begun = threading.Event()
         self._ended = threading.Event()
         self._outcome: FederatedJob | BaseException
         observed_thread(lambda: self._run(work, owns_forks=forks is None)).start()
 
     def _run(self, work: "Callable[[Runner], FederatedJob]", *, owns_forks: bool) -> None:
+        self._may_start.wait()
         try:
             with closing(self.forks) if owns_forks else nullcontext():
                 self._outcome = work(self)
@@ -50,6 +54,10 @@ class Runner:
             self._outcome = error
         self._ended.set()
         self._begun.set()  # releases `started` if the work has failed before it began
+
+    def start(self) -> None:
+        """Let the work start. A second call does nothing."""
+        self._may_start.set()
 
     def begin(self, folder: RunFolder) -> None:
         """Record that the job is in its folder."""
@@ -92,11 +100,13 @@ class Runner:
                 self._is_stopped = True
                 for stop in reversed(self._stoppers):
                     stop()
+        self.start()  # work that has not started could not end
 
     @contextmanager
     def attended(self) -> Iterator[None]:
-        """Stop the work and wait for its end if the block raises, as on Ctrl-C."""
+        """Start the work. If the block raises, as on Ctrl-C, stop the work and wait for its end."""
         try:
+            self.start()
             yield
         except BaseException:
             self.stop()
@@ -105,9 +115,8 @@ class Runner:
 
     def started(self) -> RunFolder:
         """Wait until the job is in its folder, and return that; raise the error that prevented it."""
-        with self.attended():
-            while not self._begun.wait(WAKE_SECONDS):
-                pass
+        while not self._begun.wait(WAKE_SECONDS):
+            pass
         if self.folder is None:
             self.result()  # raises the work's error
         assert self.folder is not None

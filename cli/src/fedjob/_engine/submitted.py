@@ -116,7 +116,9 @@ class SubmittedJobs:
         """Start the jobs that this process has not seen."""
         files = {*self._federation.queue.glob("*.json")}
         for file in sorted(files - self._runners.keys()):
-            self._runners[file] = self._start(file)
+            runner = self._runners[file] = self._runner_of(file)
+            if runner:
+                runner.start()
         for file in self._runners.keys() - files:
             if (runner := self._runners[file]) is None or runner.has_ended():
                 del self._runners[file]
@@ -130,7 +132,7 @@ class SubmittedJobs:
         for runner in runners:
             runner.join()
 
-    def _start(self, file: Path) -> Runner | None:
+    def _runner_of(self, file: Path) -> Runner | None:
         if (ticket := _read(file)) is None:
             warn(f"warning: {file} cannot be read; delete it, and resume its run with `fedjob resume`")
             return None
