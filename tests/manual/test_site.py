@@ -35,6 +35,8 @@ QUERIES = {
     "small cell suppression": "studies/report",
     "class imbalance": "studies/prediction",
     "resume checkpoint": "training/jobs",
+    "air-gapped": "start/install",
+    "offline installation": "start/install",
     "spot instances": "operate/spot-nodes",
     "encryption at rest": "operate/storage",
     "maxModelBytes": "reference/policy",
