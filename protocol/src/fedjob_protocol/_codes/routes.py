@@ -9,7 +9,7 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 """Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
 PROTOCOL_VERSION = 1
