@@ -15,7 +15,7 @@ from typing import Any, Final
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import SITE, FormulaError
+from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTerms
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
@@ -28,7 +28,7 @@ from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent import rules, wording
-from fedjob_workloads._studies.consent.facts import StudyAtSite
+from fedjob_workloads._studies.consent.facts import facts_of_models
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
 
@@ -99,8 +99,8 @@ class StudyPolicy(WorkloadPolicy):
     @override
     def sent(self, job: ClientConfig, consents: Consents) -> Iterator[str]:
         if study := _valid_study(job):
-            models = [StudyAtSite(_selection_at_any_site(model), consents) for model in study.plan.values()]
-            yield from dict.fromkeys(line for model in models for line in OUTPUTS.lines(model))
+            models = facts_of_models(study, consents, is_screened=is_screened(job.project, job.privacy))
+            yield from dict.fromkeys(line for model in models.values() for line in OUTPUTS.lines(model))
 
     @override
     def risks(self, job: ClientConfig) -> Iterator[str]:
@@ -206,14 +206,6 @@ def _valid_study(job: ClientConfig) -> StudyParameters | None:
     """Return a job's study; ``None`` if it cannot be read, which the site's refusal explains."""
     study = _read_study(job)
     return None if isinstance(study, Objection) else study
-
-
-def _selection_at_any_site(study: StudyParameters) -> Selection:
-    """Expand a formula without a table. The dot stands for one column, or ``.:log(crp)`` would lose its term."""
-    try:
-        return study.selection(["any_other_column"])
-    except FormulaError:  # a site that has such a column refuses the study
-        return study.selection()
 
 
 def _outcome_text(study: StudyParameters) -> str:

@@ -10,7 +10,8 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.causes import COMPETING, causes_of
@@ -26,9 +27,10 @@ class CauseTable(LifeTable):
     """The task whose memory has the entries of a life table, and the ``competing`` events."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         sums = super().ask(memory)
-        return {**sums, "competing": Sum(sums["events"].shape, about="the competing events of each group at each time")}
+        competing = sent.curves.sum(sums["events"].shape, about="the competing events of each group at each time")
+        return {**sums, **sent.competing_event.also({"competing": competing})}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

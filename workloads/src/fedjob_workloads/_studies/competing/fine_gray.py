@@ -17,9 +17,11 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._steps.layout import MAX_EXACT
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.competing.subdistribution import BreslowTimeline, SubdistributionSets
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import STRATIFY
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimator, has_converged
@@ -135,11 +137,11 @@ class _AcrossSitesFit(CoxFit):
     likelihood: _AcrossSites
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if not self._lacks_sensitivity(memory):
             return super().ask(memory)
         about = "for each time of censoring, a sum of each column over the earlier competing events"
-        return {_SENSITIVITY: Sum(self._shape, about=about)}
+        return {_SENSITIVITY: sent.fine_gray.sum(self._shape, about=about)}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -2,8 +2,11 @@
 
 from dataclasses import dataclass
 
+from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._policy.terms import Consents
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import StudySettings
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,13 +15,28 @@ class StudyAtSite:
 
     selection: Selection
     consents: Consents
+    is_screened: bool
+    """True in a project whose sites judge an analysis together."""
+
+    @property
+    def settings(self) -> StudySettings:
+        """The model's resolved settings."""
+        return self.selection.parameters
 
     @property
     def is_survival(self) -> bool:
         """True if the outcome is a time to an event."""
         return self.selection.formula.time is not None
 
-    @property
-    def tells_times(self) -> bool:
-        """True if the site sends sums by time, exactly or on a grid."""
-        return self.is_survival and bool(self.selection.parameters.time_grid or self.consents.event_times)
+
+def facts_of_models(study: StudyParameters, consents: Consents, *, is_screened: bool) -> dict[str, StudyAtSite]:
+    """Return the facts of each model of a plan, by its name. They depend on no table."""
+    return {name: StudyAtSite(_at_any_site(model), consents, is_screened) for name, model in study.plan.items()}
+
+
+def _at_any_site(study: StudyParameters) -> Selection:
+    """Expand a formula without a table. The dot stands for one column, or ``.:log(crp)`` would lose its term."""
+    try:
+        return study.selection(["any_other_column"])
+    except FormulaError:  # a site that has such a column refuses the study
+        return study.selection()

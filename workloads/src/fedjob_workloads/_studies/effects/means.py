@@ -20,7 +20,8 @@ from typing_extensions import override
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.sums import LARGEST
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.effects.contrasts import Fitted, compared, not_compared
 from fedjob_workloads._studies.effects.own_intercept import OwnIntercept, own_intercept
@@ -43,22 +44,28 @@ class Means(Task):
     """The built-in regression whose link gives the predictions; ``None`` to sum only the shifts."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         groups = 1 + len(self.treatment.subgroups)
         arms = len(self.treatment.arms)
         size = len(self.fitted.design)
         sums = {
-            UNDEFINED: Sum(about="whether a term is undefined under some arm"),
-            "sizes": Sum(groups, about="the rows, or their weights, overall and in each subgroup"),
-            "shifts": Sum((groups, arms - 1, size), about="the change of each column's sum if all had another arm"),
+            UNDEFINED: sent.effect.sum(about="whether a term is undefined under some arm"),
+            "sizes": sent.effect.sum(groups, about="the rows, or their weights, overall and in each subgroup"),
+            "shifts": sent.effect.sum(
+                (groups, arms - 1, size), about="the change of each column's sum if all had another arm"
+            ),
         }
         if self.family:
-            sums["means"] = Sum((groups, arms), about="the sum of the predictions under each arm")
-            sums["gradients"] = Sum((groups, arms, size), about="its derivative by each coefficient")
+            sums["means"] = sent.effect.sum((groups, arms), about="the sum of the predictions under each arm")
+            sums["gradients"] = sent.effect.sum((groups, arms, size), about="its derivative by each coefficient")
         if self._has_own_intercepts:
-            sums["intercepts"] = Sum((groups, arms, arms), about="the covariance of those sums through the intercepts")
+            sums["intercepts"] = sent.own_intercept.sum(
+                (groups, arms, arms), about="the covariance of those sums through the intercepts"
+            )
             if self.fitted.is_robust:
-                sums["crossed"] = Sum((groups, arms, size), about="that share's covariance with each coefficient")
+                sums["crossed"] = sent.own_intercept.sum(
+                    (groups, arms, size), about="that share's covariance with each coefficient"
+                )
         return sums
 
     @override

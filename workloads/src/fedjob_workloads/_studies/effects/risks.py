@@ -22,7 +22,8 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._steps.layout import MAX_EXACT
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.effects.contrasts import Fitted
 from fedjob_workloads._studies.effects.treatment import Treatment
@@ -72,17 +73,29 @@ class Risks(Task):
         return None
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         times = len(self.times)
         arms = len(self.treatment.arms)
         if memory:
-            return {"covariance": Sum((times, arms, arms), about="the products of the influences of rows or clusters")}
+            return {
+                "covariance": sent.adjusted_curves.sum(
+                    (times, arms, arms), about="the products of the influences of rows or clusters"
+                )
+            }
         return {
-            "size": Sum(about="the rows, or their weights"),
-            "risks": Sum((times, arms), about="the sum of the predicted risks under each arm, at some times"),
-            "gradients": Sum((times, arms, len(self.fitted.design)), about="its derivative by each coefficient"),
-            "slopes": Sum((times, arms, self._strata), about="its derivative by the hazard of each stratum"),
-            "followed": Sum((times, self._strata), about="whether each stratum is followed up to these times"),
+            "size": sent.adjusted_curves.sum(about="the rows, or their weights"),
+            "risks": sent.adjusted_curves.sum(
+                (times, arms), about="the sum of the predicted risks under each arm, at some times"
+            ),
+            "gradients": sent.adjusted_curves.sum(
+                (times, arms, len(self.fitted.design)), about="its derivative by each coefficient"
+            ),
+            "slopes": sent.adjusted_curves.sum(
+                (times, arms, self._strata), about="its derivative by the hazard of each stratum"
+            ),
+            "followed": sent.adjusted_curves.sum(
+                (times, self._strata), about="whether each stratum is followed up to these times"
+            ),
             **prefixed("fit", self.likelihood.ask(self._at, interim={})),
         }
 

@@ -22,7 +22,8 @@ from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._schemas.study_effects import containing, follows_from
 from fedjob_protocol._tables.keys import is_number, value_key
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
@@ -45,9 +46,9 @@ class Treatment(Task):
     """The column that ``effect`` names, which may be derived."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         about = "the sum of the treatment and of each number that interacts with it, and of their squares"
-        return {"moments": Sum((len(self.numbers), 2), about=about)}
+        return {"moments": sent.effect.sum((len(self.numbers), 2), about=about)}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

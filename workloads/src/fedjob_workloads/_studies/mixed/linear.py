@@ -24,8 +24,10 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.strategies._diagnostics import aliasing_reasons
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -55,14 +57,18 @@ class RestrictedFit(Estimator):
     rows: int
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if not memory:
             return self._ordinary.ask(np.zeros(len(self.design)), interim={})
         count = len(self._points_of_round(memory))
         size = _rank(memory) + 1
         return {
-            "products": Sum((count, size, size), about="the products of columns and residuals, for some variances"),
-            "determinants": Sum(count, about="a function of the number of rows, for the same variances"),
+            "products": sent.random_intercept.sum(
+                (count, size, size), about="the products of columns and residuals, for some variances"
+            ),
+            "determinants": sent.random_intercept.sum(
+                count, about="a function of the number of rows, for the same variances"
+            ),
         }
 
     @override

@@ -25,7 +25,8 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import newton_step
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -81,16 +82,18 @@ class MarginalFit(Estimator):
     """Newton's method for the same columns without sites."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if _has_start(memory):
-            return self._newton.ask(memory)
+            return sent.random_intercept.also(self._newton.ask(memory))
         if not _has_candidates(memory):
             return self.pooled.ask(within(memory, _POOLED))
         count, size = memory["candidates"].shape
         return {
-            "loss": Sum(count, about="half the deviance, for some variances between sites"),
-            "score": Sum((count, size), about="the score, for the same variances"),
-            "information": Sum((count, size, size), about="the information, for the same variances"),
+            "loss": sent.random_intercept.sum(count, about="half the deviance, for some variances between sites"),
+            "score": sent.random_intercept.sum((count, size), about="the score, for the same variances"),
+            "information": sent.random_intercept.sum(
+                (count, size, size), about="the information, for the same variances"
+            ),
         }
 
     @override

@@ -18,7 +18,9 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import ALIASED, basis_of
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -58,12 +60,14 @@ class Scatter(Task):
     view: View
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         size = len(self.view.design) + 1  # with the outcome last
         shape = (size, size)
         return {
-            "within": Sum(shape, about="the products of the columns and the outcome around their means"),
-            "between": Sum(shape, about="the products of these means, times the rows"),
+            "within": sent.random_intercept.sum(
+                shape, about="the products of the columns and the outcome around their means"
+            ),
+            "between": sent.random_intercept.sum(shape, about="the products of these means, times the rows"),
         }
 
     @override

@@ -23,8 +23,9 @@ from fedjob_protocol._schemas.study_plan import MAIN, in_model
 from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, State, Sum, Totals
+from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, State, Totals
 from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.factors import factors_of_others
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds import roll_call
@@ -56,7 +57,7 @@ class Progress:
         """Also has the failures that planning finds. They follow from the state, so all programs find the same."""
         self._is_roll_call = self._is_plan and not self._memories and not state.preparation.design.clearance
 
-    def ask(self) -> dict[str, Sum]:
+    def ask(self) -> dict[str, StudySum]:
         """Return the sums of this round."""
         if self._is_roll_call:
             return prefixed(ROLL_CALL, roll_call.ask(len(self.selections)))

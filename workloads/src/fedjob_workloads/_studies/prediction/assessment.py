@@ -22,8 +22,10 @@ from fedjob_protocol._numerics.patients import count_patients, has_repeats
 from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import RiskGroup
 from fedjob_protocol._tables.summary import MIN_CELL
-from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.prediction import concordance, limits, recalibration
 from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
@@ -113,7 +115,7 @@ class Assessment:
 
     def _stage(self) -> Mapping[str, Task]:
         if DONE not in self.memory("checks"):
-            flag = Sum(about="whether the site's rows rule out a validation, or figures of its own")
+            flag = sent.validation.sum(about="whether the site's rows rule out a validation, or figures of its own")
             return {"checks": Summation(dict.fromkeys((*OBSTACLES, "small"), flag), self._flags, np.sign)}
         if self.obstacle:
             return {}
@@ -125,8 +127,12 @@ class Assessment:
         has_several_sites = len(self.models) > 1 and self.view.site_count > 1
         if self.has_groups and has_several_sites and self.view.outcome.model == "logistic" and "slope" in tasks:
             channels = {
-                "counts": Sum((2, concordance.BINS), about="the rows with and without the event, by rounded risk"),
-                "leads": Sum(about="the rightly less the wrongly ordered pairs within the site, by rounded risk"),
+                "counts": sent.risk_groups.sum(
+                    (2, concordance.BINS), about="the rows with and without the event, by rounded risk"
+                ),
+                "leads": sent.risk_groups.sum(
+                    about="the rightly less the wrongly ordered pairs within the site, by rounded risk"
+                ),
             }
             tasks["histogram"] = Summation(channels, self._histogram)
         return tasks
@@ -160,14 +166,19 @@ class Assessment:
         return {name: float(is_raised) for name, is_raised in flags.items()}
 
     @property
-    def _channels(self) -> dict[str, Sum]:
+    def _channels(self) -> dict[str, StudySum]:
+        kind = sent.risk_groups if self.has_groups else sent.validation
         groups = (TENTHS if self.has_groups else 1, len(RiskGroup.model_fields))
         return {
-            "groups": Sum(groups, about="the rows, events, outcomes and predictions, also by tenth of risk if allowed"),
-            "moments": Sum(2, about="the sum of the linear predictors, and of their squares"),
-            "errors": Sum(about="the squared errors of the predictions"),
-            "variance": Sum(about="the variance of the number of events, if some rows are censored"),
-            "pairs": Sum((2, concordance.PAIR_SUMS), about="the comparable and rightly ordered pairs within the site"),
+            "groups": kind.sum(
+                groups, about="the rows, events, outcomes and predictions, also by tenth of risk if allowed"
+            ),
+            "moments": sent.validation.sum(2, about="the sum of the linear predictors, and of their squares"),
+            "errors": sent.validation.sum(about="the squared errors of the predictions"),
+            "variance": sent.validation.sum(about="the variance of the number of events, if some rows are censored"),
+            "pairs": sent.validation.sum(
+                (2, concordance.PAIR_SUMS), about="the comparable and rightly ordered pairs within the site"
+            ),
         }
 
     def _blocks(self, frame: Frame, predictors: Floats, seen: Observed) -> Any:
@@ -221,12 +232,12 @@ def risk_group(sums: Floats) -> RiskGroup:
 class Summation(Task):
     """Keeps the totals of a single round."""
 
-    channels: Mapping[str, Sum]
+    channels: Mapping[str, StudySum]
     at_site: Callable[[Frame], Memory]
     kept: Callable[[Any], Any] = np.positive
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         return self.channels
 
     @override
@@ -248,10 +259,10 @@ class _Recalibration(Task):
     """A slope less 1, by which the predictors are first stretched around their mean."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if not memory.get("is-checked", not self.tilt):  # the first stage has checked the plain predictors
-            return {STEEP: Sum(about="whether the next step would put the weight on a few patients")}
-        return self.fit.ask(memory)
+            return {STEEP: sent.validation.sum(about="whether the next step would put the weight on a few patients")}
+        return sent.validation.also(self.fit.ask(memory))
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -11,7 +11,9 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import CENSUS, DESIGN, View
@@ -46,8 +48,8 @@ class AtSomeSites(Task):
     clients: frozenset[int]
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return self.task.ask(memory)
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return sent.at_some_sites.also(self.task.ask(memory))
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

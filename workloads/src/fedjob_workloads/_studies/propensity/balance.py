@@ -18,7 +18,8 @@ from typing_extensions import override
 from fedjob_protocol._formula.functions import operands
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_propensity import CovariateBalance
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
@@ -44,11 +45,13 @@ class Balance(Task):
         return Design(tuple(dict.fromkeys(compared)))
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         about = "by arm: the sum of each column of the treatment's model, that of its squares, and its weighted sum"
         return {
-            "sizes": Sum((3, 2), about="by arm: the rows, the sum of their weights, and that of the squares"),
-            "moments": Sum((3, 2, len(self._design)), about=about),
+            "sizes": sent.balance.sum(
+                (3, 2), about="by arm: the rows, the sum of their weights, and that of the squares"
+            ),
+            "moments": sent.balance.sum((3, 2, len(self._design)), about=about),
         }
 
     @override

@@ -18,7 +18,8 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory
@@ -47,14 +48,20 @@ class WeightedLifeTable(LifeTable):
     weights: RowWeights
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         shape = (len(self.levels) or 1, len(self.times))
         if memory:
-            return {_VARIANCE: Sum(shape, about="the squared influences of rows on each group's survival at each time")}
+            return {
+                _VARIANCE: sent.weights_by_time.sum(
+                    shape, about="the squared influences of rows on each group's survival at each time"
+                )
+            }
         return {
             **super().ask(memory),
-            _EVENTS: Sum(shape, about="the weights of each group's events at each time"),
-            _AT_RISK: Sum(shape, about="the weights of each group's rows that are at risk at these times"),
+            _EVENTS: sent.weights_by_time.sum(shape, about="the weights of each group's events at each time"),
+            _AT_RISK: sent.weights_by_time.sum(
+                shape, about="the weights of each group's rows that are at risk at these times"
+            ),
         }
 
     @override

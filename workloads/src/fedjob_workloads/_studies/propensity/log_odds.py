@@ -6,6 +6,7 @@ those products by arm, which count smaller groups.
 """
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -13,6 +14,8 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_propensity import LogOdds
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.regression.fit import Derivatives, NewtonFit
 from fedjob_workloads._studies.rounds.task import Memory
 
@@ -26,6 +29,10 @@ _ROUNDING: Final = 1e-12
 @dataclass(frozen=True)
 class TreatmentFit(NewtonFit):
     """A logistic fit of an intercept and centred columns, which also leaves the `VARIANCE` of its log odds."""
+
+    @override
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return sent.weights.also(super().ask(memory))
 
     @override
     def _step(self, memory: Memory, parameters: Floats, derivatives: Derivatives) -> Memory:

@@ -13,8 +13,10 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.patients import count_patients, patients_of
-from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -31,10 +33,12 @@ class Overlap(Task):
     weights: PropensityWeights
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         return {
-            "counts": Sum((2, BINS), about="by arm: the rows in each tenth of the probability of treatment"),
-            "moved": Sum(about="whether a small count was added to a neighbouring one"),
+            "counts": sent.overlap.sum(
+                (2, BINS), about="by arm: the rows in each tenth of the probability of treatment"
+            ),
+            "moved": sent.overlap.sum(about="whether a small count was added to a neighbouring one"),
         }
 
     @override

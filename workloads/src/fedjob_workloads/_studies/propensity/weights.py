@@ -18,8 +18,10 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, Sum
+from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import ALLOW
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.propensity.estimands import WeightedRows, weighted_rows
@@ -154,10 +156,10 @@ class _Limits(Task):
     weights: PropensityWeights
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         return {
-            "small-arm": Sum(about="whether a few patients carry most of an arm's weight"),
-            "small-step": Sum(about="whether weighted sums by time would show a few patients"),
+            "small-arm": sent.weights.sum(about="whether a few patients carry most of an arm's weight"),
+            "small-step": sent.weights.sum(about="whether weighted sums by time would show a few patients"),
         }
 
     @override

@@ -34,8 +34,9 @@ from fedjob_protocol._numerics.estimability import (
     newton_step,
 )
 from fedjob_protocol._schemas.study_result import Effect
-from fedjob_protocol.algorithms import Sum
 from fedjob_protocol.strategies._diagnostics import SEPARATED, aliasing_reasons
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
@@ -78,13 +79,13 @@ class Likelihood(ABC):
         """Return the first parameters. There, the information must be singular only for aliased columns."""
         return np.zeros(len(self.design))
 
-    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:  # noqa: ARG002 - for subclasses
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, StudySum]:  # noqa: ARG002 - for subclasses
         """Return the sums of one round."""
         size = len(parameters)
         return {
-            "loss": Sum(about="half the deviance"),
-            "score": Sum(size, about="one sum for each coefficient (the score)"),
-            "information": Sum((size, size), about="one sum for each pair of coefficients (the information)"),
+            "loss": sent.fit.sum(about="half the deviance"),
+            "score": sent.fit.sum(size, about="one sum for each coefficient (the score)"),
+            "information": sent.fit.sum((size, size), about="one sum for each pair of coefficients (the information)"),
         }
 
     @abstractmethod
@@ -173,12 +174,14 @@ class NewtonFit(Estimator):
     """The number of parameters that sites fit for themselves, which cost degrees of freedom too."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if not has_converged(memory):
             return self.likelihood.ask(self._parameters(memory), within(memory, "interim"))
         return {
-            "variance": Sum(memory["covariance"].shape, about="the products of the scores of rows or clusters"),
-            "clusters": Sum(about="the number of clusters"),
+            "variance": sent.robust_errors.sum(
+                memory["covariance"].shape, about="the products of the scores of rows or clusters"
+            ),
+            "clusters": sent.robust_errors.sum(about="the number of clusters"),
         }
 
     @override

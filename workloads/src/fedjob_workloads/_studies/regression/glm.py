@@ -18,7 +18,8 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import BLOCK_ROWS, Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -182,8 +183,12 @@ class _FirstIntercept(Task):
     outcome: Outcome
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return {"intercept": Sum(2, about="the rows, and their number times the intercept that fits them alone")}
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return {
+            "intercept": sent.own_start.sum(
+                2, about="the rows, and their number times the intercept that fits them alone"
+            )
+        }
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
@@ -204,8 +209,8 @@ class PooledRate(Task):
     outcome: Outcome
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return {"rate": Sum(2, about="the sum of the outcome, and that of the exposure")}
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return {"rate": sent.before_fit.sum(2, about="the sum of the outcome, and that of the exposure")}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

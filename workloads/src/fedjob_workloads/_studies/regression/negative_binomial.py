@@ -25,7 +25,8 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of
 from fedjob_protocol._schemas.study_result import Effect
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -95,7 +96,7 @@ class NegativeBinomialFit(Estimator):
     """The number of sites, if each fits an intercept of its own and keeps it."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         return self._stage(memory).ask(memory)
 
     @override
@@ -202,11 +203,11 @@ class _Search(Likelihood):
         return np.array([*coefficients, 1.0])
 
     @override
-    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, StudySum]:
         return {
             **super().ask(parameters, interim),
-            "loss": Sum(about="minus the log-likelihood"),
-            "alpha_information": Sum(about="the information about the overdispersion"),
+            "loss": sent.dispersion.sum(about="minus the log-likelihood"),
+            "alpha_information": sent.dispersion.sum(about="the information about the overdispersion"),
         }
 
     @override

@@ -24,7 +24,8 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -216,8 +217,8 @@ class _TotalOffset(Task):
     design: Design
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return {"total": Sum(about="the sum of the offsets")}
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return {"total": sent.before_fit.sum(about="the sum of the offsets")}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

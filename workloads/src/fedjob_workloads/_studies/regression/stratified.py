@@ -17,7 +17,7 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, NewtonFit
@@ -66,7 +66,7 @@ class _WarmStart(Estimator):
     stratified: NewtonFit
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if "at" in memory:
             return self.stratified.ask(memory)
         return self.unstratified.ask(within(memory, _UNSTRATIFIED))

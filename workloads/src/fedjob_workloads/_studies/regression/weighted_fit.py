@@ -16,7 +16,8 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import BLOCK_ROWS
 from fedjob_workloads._studies.regression.fit import NewtonFit, has_converged
@@ -34,11 +35,11 @@ class WeightedFit(NewtonFit):
     is_robust: bool = True
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if not _needs_sensitivity(memory):
             return super().ask(memory)
         about = "one sum for each coefficient of the weights with each coefficient of the model"
-        return {_SENSITIVITY: Sum(self._shape, about=about)}
+        return {_SENSITIVITY: sent.weighted_errors.sum(self._shape, about=about)}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

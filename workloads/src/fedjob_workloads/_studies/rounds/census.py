@@ -31,7 +31,8 @@ from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import is_number, key_among
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, outcome_codes, pooled_code_sums, pooled_codes
@@ -97,29 +98,41 @@ class Census:
         pairs = (pair for tree in trees for node in tree.walk() for pair in _compared_words(node))
         return [(tested, word) for tested, word in dict.fromkeys(pairs) if tested.columns]
 
-    def ask(self) -> dict[str, Sum]:
+    def ask(self) -> dict[str, StudySum]:
         """Return the names, shapes and descriptions of the sums."""
         required = len(self.selection.required)
         variables = len(self.selection.variables)
         sums = {
-            "rows": Sum(3, about="the numbers of rows in the file, in the subset, and without missing values"),
-            "partial": Sum(about="whether some rows of the file are held out"),
-            "gaps": Sum((2, required), about="for each variable, the rows in which it is missing or undefined"),
-            "kinds": Sum((3, variables), about="whether each variable has categories, yes and no, or dates"),
-            "levels": Sum(sum(map(len, self.candidates.values())), about="the rows of each category"),
-            "codes": Sum(len(OUTCOME_CODES), about="whether the outcome is coded by 0, 1 and 2, and is a count"),
-            "words": Sum(len(self.words), about="whether each word in the formula and the subset is a common value"),
-            "refusals": Sum(2, about="whether the policy withholds event times, and quantiles"),
+            "rows": sent.counts.sum(
+                3, about="the numbers of rows in the file, in the subset, and without missing values"
+            ),
+            "partial": sent.flags.sum(about="whether some rows of the file are held out"),
+            "gaps": sent.counts.sum(
+                (2, required), about="for each variable, the rows in which it is missing or undefined"
+            ),
+            "kinds": sent.flags.sum((3, variables), about="whether each variable has categories, yes and no, or dates"),
+            "levels": sent.counts.sum(sum(map(len, self.candidates.values())), about="the rows of each category"),
+            "codes": sent.flags.sum(
+                len(OUTCOME_CODES), about="whether the outcome is coded by 0, 1 and 2, and is a count"
+            ),
+            "words": sent.flags.sum(
+                len(self.words), about="whether each word in the formula and the subset is a common value"
+            ),
+            "refusals": sent.flags.sum(2, about="whether the policy withholds event times, and quantiles"),
         }
         if self._has_scores:
-            sums["ungrouped"] = Sum(about="whether the policy withholds groups by predicted risk or propensity")
+            sums["ungrouped"] = sent.flags.sum(
+                about="whether the policy withholds groups by predicted risk or propensity"
+            )
         if self._named_sites:
-            sums["named"] = Sum(len(self._named_sites), about="whether the site has each name in the subset")
+            sums["named"] = sent.flags.sum(len(self._named_sites), about="whether the site has each name in the subset")
         if self.clearance:
-            sums["powers"] = Sum(2, about="the sum of a numeric outcome, and of its squares")
-            sums["present"] = Sum(self._presence_slots, about="whether the site has any analysed row")
+            sums["powers"] = sent.before_fit.sum(2, about="the sum of a numeric outcome, and of its squares")
+            sums["present"] = sent.flags.sum(self._presence_slots, about="whether the site has any analysed row")
         if self._client_slots:
-            sums["by_client"] = Sum(self._client_slots, about="the number of analysed rows, under the site's name")
+            sums["by_client"] = sent.counts.sum(
+                self._client_slots, about="the number of analysed rows, under the site's name"
+            )
         return sums
 
     @property

@@ -14,7 +14,8 @@ import numpy as np
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_result import StudyResult
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.task import Memory, Task
@@ -30,7 +31,7 @@ class OpenTask(NamedTuple):
     name: str
     task: Task | Census
     memory: Memory
-    sums: Mapping[str, Sum]
+    sums: Mapping[str, StudySum]
 
     @property
     def size(self) -> int:

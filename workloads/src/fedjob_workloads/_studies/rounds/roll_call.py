@@ -8,7 +8,9 @@ counted the patients of each model without each site.
 from collections.abc import Collection, Iterable
 from typing import Any, Final
 
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import Memory
 
@@ -16,11 +18,11 @@ ROLL_CALL: Final = "roll-call"
 """The name of its memory."""
 
 
-def ask(models: int) -> dict[str, Sum]:
+def ask(models: int) -> dict[str, StudySum]:
     """Return the names, shapes and descriptions of the sums."""
     return {
-        "sites": Sum(models, about="for each model, whether the site has any analysed row"),
-        "needed": Sum(about="the number of sites that the job's secure aggregation needs"),
+        "sites": sent.flags.sum(models, about="for each model, whether the site has any analysed row"),
+        "needed": sent.flags.sum(about="the number of sites that the job's secure aggregation needs"),
     }
 
 

@@ -14,7 +14,8 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -32,8 +33,12 @@ class Standardisation(Task):
     """True if the model has an intercept or a baseline. Without one, subtracting the means would change the fit."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return {"moments": Sum((2, len(self.design)), about="the sum of each column of the model, and of its squares")}
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return {
+            "moments": sent.before_fit.sum(
+                (2, len(self.design)), about="the sum of each column of the model, and of its squares"
+            )
+        }
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

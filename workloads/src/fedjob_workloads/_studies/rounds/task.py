@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 
 Memory: TypeAlias = Mapping[str, Any]
@@ -24,8 +24,8 @@ class Task(ABC):
     """A computation from sums, whose memory is empty at first. The object is created anew for each round."""
 
     @abstractmethod
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        """Return the names, shapes and descriptions of this round's sums."""
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        """Return this round's sums by name, each declared with a kind from ``consent/sent.py``."""
 
     @abstractmethod
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -25,9 +25,11 @@ from fedjob_protocol._schemas.study_terms import Effect
 from fedjob_workloads._studies.competing.aalen_johansen import cumulative_incidence
 from fedjob_workloads._studies.competing.cause_table import CAUSE_TABLE, CauseTable
 from fedjob_workloads._studies.competing.gray import gray_test
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator
-from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.sections.survival import SurvivalSection
@@ -50,6 +52,12 @@ class _Cause(NamedTuple):
     other: str
     fit: str
     """The name of the task that fits its hazards."""
+
+
+class _CompetingFit(CoxFit):
+    @override
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return sent.competing_event.also(super().ask(memory))
 
 
 class CompetingSection(Section):
@@ -155,7 +163,7 @@ class CompetingSection(Section):
         if timeline is None and not is_stratified_by_site(view.formula):
             return None
         likelihood = with_other_events(model.likelihood(view.design, is_robust=is_robust), cause.outcome, timeline)
-        fit = CoxFit(likelihood, view.rows, is_robust)
+        fit = _CompetingFit(likelihood, view.rows, is_robust)
         return fit if fits_into_upload(fit) else None
 
     @cached_property

@@ -15,7 +15,8 @@ from typing_extensions import override
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_result import site_level
 from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, LEAVE_SITE_OUT, MIN_MASKED_SITES, Performance
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
 from fedjob_workloads._studies.prediction.assessment import Assessment, Summation
 from fedjob_workloads._studies.prediction.equation import equation_of
@@ -48,7 +49,7 @@ class ValidationSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         masks_matter = self._method == LEAVE_SITE_OUT and len(self.view.sites) < MIN_MASKED_SITES
         if masks_matter and not self.view.is_done(_MASKS):  # an algorithm does not see spec.privacy
-            asked = {"used": Sum(about="whether the job uses secure aggregation")}
+            asked = {"used": sent.validation.sum(about="whether the job uses secure aggregation")}
             return {_MASKS: Summation(asked, lambda frame: {"used": float(frame.consent.is_masked)})}
         if self._method is None or not self._can_begin:
             return {}

@@ -25,8 +25,9 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_result import Effect, SiteEffect
 from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._tables.summary import MIN_CELL
-from fedjob_protocol.algorithms import Sum
 from fedjob_protocol.strategies._diagnostics import SEPARATED
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -70,13 +71,13 @@ class SiteEstimates(Task):
     """The columns whose estimates are sent."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         sites = len(self.view.sites)
         about = "this site's own effect of by and its error, which masks do not hide"
         return {
-            "estimates": Sum((sites, len(self.columns), 4), about=about),
-            "rows": Sum(sites, about="this site's number of rows, if it gives an estimate"),
-            "adjusted": Sum(about="whether that estimate is adjusted for other terms"),
+            "estimates": sent.site_estimate.sum((sites, len(self.columns), 4), about=about),
+            "rows": sent.site_estimate.sum(sites, about="this site's number of rows, if it gives an estimate"),
+            "adjusted": sent.site_estimate.sum(about="whether that estimate is adjusted for other terms"),
         }
 
     @override

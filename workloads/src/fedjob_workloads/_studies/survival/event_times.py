@@ -18,7 +18,8 @@ from typing_extensions import override
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum, SumKind
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
@@ -41,13 +42,14 @@ class EventTimes(Task):
     view: View
     name: ClassVar[str] = EVENT_TIMES
     max_strata: ClassVar[int] = 1 << LIMB_BITS
+    kind: ClassVar[SumKind] = sent.by_time
     about: ClassVar[str] = "the number of events at each time, in each stratum"
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         return {
-            "events": Sum(self._shape(memory), about=self.about),
-            "scale": Sum(2, about="the number of different times, and their sum"),
+            "events": self.kind.sum(self._shape(memory), about=self.about),
+            "scale": self.kind.sum(2, about="the number of different times, and their sum"),
         }
 
     @override

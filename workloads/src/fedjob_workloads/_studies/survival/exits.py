@@ -12,6 +12,8 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import SumKind
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.survival.causes import CAUSES, CENSORED, causes_of
 from fedjob_workloads._studies.survival.event_times import EventTimes
@@ -48,6 +50,7 @@ class ExitTimes(EventTimes):
 
     name: ClassVar[str] = EXITS
     max_strata: ClassVar[int] = EventTimes.max_strata // CAUSES
+    kind: ClassVar[SumKind] = sent.exits
     about: ClassVar[str] = "the number of rows that end at each time, censored or by each cause"
 
     @property

@@ -18,7 +18,8 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
@@ -42,8 +43,8 @@ class FollowUp(Task):
     view: View
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
-        return {name: Sum(about=about) for name, about in (_MEANS | _FLAGS).items()}
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
+        return {name: sent.follow_up.sum(about=about) for name, about in (_MEANS | _FLAGS).items()}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -19,7 +19,8 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
@@ -46,15 +47,17 @@ class LifeTable(Task):
         return np.unique(self.timeline.times)
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         groups = len(self.levels) or 1
         return {
-            "events": Sum((groups, len(self.times)), about="the events of each group at each time"),
-            "at-risk": Sum((groups, len(self.times)), about="the rows of each group that are at risk at these times"),
-            "at-ticks": Sum(
+            "events": sent.curves.sum((groups, len(self.times)), about="the events of each group at each time"),
+            "at-risk": sent.curves.sum(
+                (groups, len(self.times)), about="the rows of each group that are at risk at these times"
+            ),
+            "at-ticks": sent.curves.sum(
                 (groups, *self._axes.shape), about="the rows of each group that are at risk at round times"
             ),
-            "time-at-risk": Sum(groups, about="the sum of each group's times at risk"),
+            "time-at-risk": sent.curves.sum(groups, about="the sum of each group's times at risk"),
         }
 
     @override

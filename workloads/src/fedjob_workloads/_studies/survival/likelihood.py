@@ -23,7 +23,9 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.sums import LARGEST
-from fedjob_protocol.algorithms import AlgorithmError, Sum
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -36,7 +38,7 @@ from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, tim
 from fedjob_workloads._studies.survival.times import exact_times, local_strata, tolerance_at
 
 OVERFLOWS: Final = "overflows"
-_OVERFLOW_FLAG: Final = {OVERFLOWS: Sum(about="whether a hazard is too large or small to compute")}
+_OVERFLOW_FLAG: Final = {OVERFLOWS: sent.fit.sum(about="whether a hazard is too large or small to compute")}
 _EVENT_WEIGHTS: Final = "event-weights"
 _PRECISE: Final = (2.0**-70, 2.0**90)
 """The sums of risks that a `Sum` carries with all their digits, also when they are multiplied by a column."""
@@ -64,13 +66,15 @@ class CoxLikelihood(Likelihood):
             return np.ones((1, len(timeline.times)))
         return np.vander(timeline.times / self.typical_time - 1, 3, increasing=True).T
 
-    def _derivative_sums(self) -> dict[str, Sum]:
+    def _derivative_sums(self) -> dict[str, StudySum]:
         weightings = 3 if self._has_time_products else 1
         size = len(self.design)
         return {
-            "loss": Sum(about="half the deviance"),
-            "score": Sum((weightings, size), about="sums for each coefficient (the score)"),
-            "information": Sum((weightings, size, size), about="sums for each pair of coefficients (the information)"),
+            "loss": sent.fit.sum(about="half the deviance"),
+            "score": sent.fit.sum((weightings, size), about="sums for each coefficient (the score)"),
+            "information": sent.fit.sum(
+                (weightings, size, size), about="sums for each pair of coefficients (the information)"
+            ),
         }
 
     def _derivatives(self, *parts: Memory) -> Derivatives:
@@ -91,7 +95,7 @@ class WithinSites(CoxLikelihood):
     grid: float | None
 
     @override
-    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, StudySum]:
         return self._derivative_sums() | _OVERFLOW_FLAG
 
     @override
@@ -142,13 +146,18 @@ class AcrossSites(CoxLikelihood):
     """True if the sites also receive the columns' means by time, which robust errors need."""
 
     @override
-    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, StudySum]:
         if _is_second_round(interim):
             return self._derivative_sums()
         about = "for each time with an event, a sum of each column over the rows at risk, and over tied events"
-        sums = {"risks": Sum((len(parameters) + 1, len(self.timeline.cells)), about=about), **_OVERFLOW_FLAG}
+        sums = {
+            "risks": sent.by_time.sum((len(parameters) + 1, len(self.timeline.cells)), about=about),
+            **_OVERFLOW_FLAG,
+        }
         if self.weights:
-            sums[_EVENT_WEIGHTS] = Sum(len(self.timeline.times), about="the weights of the events at each time")
+            sums[_EVENT_WEIGHTS] = sent.weights_by_time.sum(
+                len(self.timeline.times), about="the weights of the events at each time"
+            )
         return sums
 
     @override

@@ -16,7 +16,9 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -73,7 +75,7 @@ class PeriodLikelihood(Likelihood):
                 self._periods.append(_Period(str(period), likelihood, positions))
 
     @override
-    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, Sum]:
+    def ask(self, parameters: Floats, interim: Memory) -> Mapping[str, StudySum]:
         joint = super().ask(parameters, interim)
         sums: dict[str, Any] = {}
         for name, likelihood, positions in self._periods:
@@ -81,7 +83,7 @@ class PeriodLikelihood(Likelihood):
             sums |= prefixed(name, _without_derivatives(own))
             if "loss" in own:
                 sums |= joint
-        return sums
+        return sent.periods.also(sums)
 
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:

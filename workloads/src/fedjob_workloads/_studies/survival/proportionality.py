@@ -17,7 +17,7 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._schemas.study_result import HypothesisTest
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.regression.fit import Derivatives
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
@@ -39,7 +39,7 @@ class Proportionality(Task):
     """The last memory of the main fit, with its parameters ``at`` and their ``covariance``."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         return self.likelihood.ask(self.fit["at"], memory)
 
     @override

@@ -14,7 +14,8 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import critical_value
 from fedjob_protocol._schemas.study_survival import ProbabilityAt
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.disclosure import group_flags, shared_times
@@ -54,9 +55,9 @@ class StatedTimes(Task):
     table: LifeTable
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         shape = (len(self.table.levels) or 1, len(self.table.view.parameters.times))
-        return {"at-risk": Sum(shape, about="the rows of each group that are at risk at the stated times")}
+        return {"at-risk": sent.exits.sum(shape, about="the rows of each group that are at risk at the stated times")}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -14,7 +14,8 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
@@ -40,17 +41,23 @@ class StratifiedLogRank(Task):
     """The slots of all sites; ``None`` with ``strata(.site)``."""
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         groups = len(self.levels)
         if self.timeline is None:
             return {
-                "excess": Sum(groups, about="each group's observed events, less the expected ones"),
-                "covariance": Sum((groups, groups), about="the covariance of these differences"),
+                "excess": sent.log_rank_within_sites.sum(
+                    groups, about="each group's observed events, less the expected ones"
+                ),
+                "covariance": sent.log_rank_within_sites.sum(
+                    (groups, groups), about="the covariance of these differences"
+                ),
             }
         shape = (groups, len(self.timeline.times))
         return {
-            "events": Sum(shape, about="the events of each group at each time, in each stratum"),
-            "at-risk": Sum(shape, about="the rows of each group and stratum that are at risk at these times"),
+            "events": sent.curves.sum(shape, about="the events of each group at each time, in each stratum"),
+            "at-risk": sent.curves.sum(
+                shape, about="the rows of each group and stratum that are at risk at these times"
+            ),
         }
 
     @override

@@ -20,7 +20,8 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol.algorithms import Sum
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -43,15 +44,19 @@ class Moments(Task):
         return [part.reshape(shape) for part, shape in zip(np.split(memory["cells"], ends[:-1]), shapes, strict=True)]
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if _is_round_of_flags(memory):
             about = "for each variable of Table 1, whether it has a small cell, and other numbers than 0 and 1"
-            sums = {"flags": Sum((len(self.variables), 3), about=about)}
+            sums = {"flags": sent.table_one.sum((len(self.variables), 3), about=about)}
             if self.checks_tails:
-                sums["short"] = Sum(len(self.variables), about="whether each has too few values for quartiles")
+                sums["short"] = sent.table_one.sum(
+                    len(self.variables), about="whether each has too few values for quartiles"
+                )
             return sums
         size = sum(rows * width for rows, width in self._shapes(memory))
-        return {"cells": Sum(size, about="counts, sums and squares of the variables of Table 1, by group")}
+        return {
+            "cells": sent.table_one.sum(size, about="counts, sums and squares of the variables of Table 1, by group")
+        }
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

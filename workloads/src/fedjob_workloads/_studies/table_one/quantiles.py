@@ -19,7 +19,9 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import patient_total
-from fedjob_protocol.algorithms import DisclosureError, Sum
+from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._studies.consent import sent
+from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.table_one.samples import Samples
@@ -69,11 +71,15 @@ class Quartiles(Task):
             yield (first, median, third), not flags.any()
 
     @override
-    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+    def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         targets, bounds = self._open_targets(memory)
         return {
-            "below": Sum(bounds[:, 1:-1].shape, about="the rows up to some thresholds, for the quartiles of Table 1"),
-            "in_tail": Sum(len(targets), about="whether a quartile may be among the extreme values that stay here"),
+            "below": sent.quartiles.sum(
+                bounds[:, 1:-1].shape, about="the rows up to some thresholds, for the quartiles of Table 1"
+            ),
+            "in_tail": sent.quartiles.sum(
+                len(targets), about="whether a quartile may be among the extreme values that stay here"
+            ),
         }
 
     @override
