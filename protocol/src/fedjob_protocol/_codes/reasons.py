@@ -422,6 +422,11 @@ class Reason(StrEnum):
         "The sites of a project have found that the analysis breaks one of its rules, such as that on small groups.",
         "Change the analysis as the message says, or ask the sites' stewards for an exception.",
     )
+    CANCELLED = (
+        "Cancelled",
+        "The researcher or the coordinator has cancelled an analysis of a project.",
+        "Ask for the analysis again if you still need it.",
+    )
     # Failures of rounds
     DEADLINE_EXCEEDED = (
         "DeadlineExceeded",

@@ -126,6 +126,8 @@ class JobView(Answer):
     """True while enough sites have approved this analysis and hold a place for it."""
     sites: tuple[Participation, ...] = ()
     files: tuple[FileInfo, ...] = ()
+    cancellation: ShortText | None = Field(default=None, exclude_if=is_absent)
+    """For a job of a project: who has cancelled its analysis."""
 
 
 class FederationView(Answer):

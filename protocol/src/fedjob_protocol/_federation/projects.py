@@ -14,7 +14,7 @@ from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.names import MAX_SITES, Label
 from fedjob_protocol._privacy.secure_api import Identity, digest_of
 from fedjob_protocol._tables.summary import MAX_COLUMNS
-from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText
+from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText, is_absent
 
 MAX_PROJECTS: Final = 100
 MAX_PROJECT_BYTES: Final = 1 << 20
@@ -83,6 +83,8 @@ class ProjectNotice(Answer):
     """True if the coordinator has ended it early."""
     removed: tuple[Label, ...] = Field(default=(), max_length=MAX_RESEARCHERS)
     """Its researchers whom the coordinator has removed from the federation."""
+    overlap_allowed_by: tuple[Label, ...] = Field(default=(), max_length=MAX_SITES, exclude_if=lambda sites: not sites)
+    """Its sites that have ever allowed other jobs on its patients."""
 
 
 class ProjectDecision(Answer):
@@ -95,3 +97,5 @@ class ProjectDecision(Answer):
     """By column: the rounded percentage of missing values, before ``complete`` applies."""
     barred: tuple[Label, ...] = Field(default=(), max_length=MAX_RESEARCHERS)
     """The researchers whose analyses the site refuses, although it has approved the project."""
+    allows_overlap: bool = Field(default=False, exclude_if=is_absent)
+    """True if the site's policy names the project in ``statistics.allowOverlapWith``."""

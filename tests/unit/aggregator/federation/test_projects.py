@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import json
 import shutil
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -266,8 +267,66 @@ async def test_only_its_researcher_cancels_a_request_which_stops_its_job(hub, si
         await bob.cancel(request)
     await ada.cancel(request)
     assert await hub.verdicts() == ["Refused"] * 3
+    assert (await hub.view()).jobs[0].cancellation == "ada has cancelled the analysis"
     await propose(hub)
     assert (await sites[0].project()).removed == ("bob",)
+
+
+async def readable(person):
+    """Return the numbers of the analyses that a researcher can list, and of those with a result."""
+    requests = (await person.get("risk/requests", RequestList)).requests
+    return [request.number for request in requests], [request.number for request in requests if request.files]
+
+
+async def test_a_barred_researcher_reads_nothing_that_ends_after_the_bar(hub, sites, ada):
+    bob = await researcher(hub, "bob")
+    await propose(hub, sites, researchers=["ada", "bob"])
+    before = await bob.ask()
+    await start(hub, sites, before)
+    await complete(hub, before)
+    own = await ada.ask()
+    await sites[0].answer(barred=["ada"], missing={"age": 10})
+    after = await bob.ask()
+    await start(hub, sites, after, "two")
+    await complete(hub, after, "two")
+
+    async def assert_barred():
+        assert await readable(ada) == ([1, 2], [1])
+        assert await readable(bob) == ([1, 2, 3], [1, 3])
+        for path in ("", "/files/report.json"):
+            with refused("north: the site has barred ada"):
+                await ada.get(f"risk/requests/{after.id}{path}")
+        assert not any(site.missing for site in (await ada.get("risk", ProjectView)).sites)
+
+    await assert_barred()
+    assert "has barred ada" in (await ada.view(own)).failure.message
+    await propose(hub, researchers=["ada", "bob"], purpose="Further risks")
+    await assert_barred()
+    await sites[0].answer("AwaitingApproval")  # an agent of 0.4.0 then names nobody
+    await assert_barred()
+    await sites[0].answer()
+    assert await readable(ada) == ([1, 2, 3], [1, 3])
+
+
+async def test_a_bar_that_an_earlier_release_has_stored_hides_all_results(hub, sites, ada):
+    request = await ada.ask()
+    await start(hub, sites, request)
+    await complete(hub, request)
+    await sites[0].answer(barred=["ada"])
+    store = hub.server.state.store
+    store.save_project(replace(store.projects["risk"], bars={}))
+    store.save_request(replace(store.requests[request.id], barred_at_end=None))
+    await hub.restart()
+    assert await readable(ada) == ([1], [])
+    with refused("has no file"):
+        await ada.get(f"risk/requests/{request.id}/files/report.json")
+
+
+async def test_all_sites_hear_for_good_that_one_has_allowed_an_overlap(hub, sites, ada):
+    await sites[1].answer(allows_overlap=True)
+    await sites[1].answer()
+    await propose(hub, purpose="Further risks")
+    assert [(await site.project()).overlap_allowed_by for site in sites] == [("south",)] * 3
 
 
 async def test_a_removed_researcher_is_out_until_the_sites_approve_them_again(hub, sites, ada):

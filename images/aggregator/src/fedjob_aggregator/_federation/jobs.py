@@ -86,6 +86,8 @@ class HubJob:
     """For a job of a project: the request that it serves."""
     objection: str = ""
     """The reason why that request has failed at the hub. The job then runs at no site."""
+    is_cancelled: bool = False
+    """True if that reason is no refusal, but the wish of the researcher or the coordinator."""
     failure: RequestFailure | None = None
     """The cause of its failure, for the project's researchers."""
 

@@ -43,6 +43,10 @@ class HubProject:
     answers: Mapping[str, SiteAnswer] = field(default_factory=dict)
     agreed: Project | None = None
     """The last revision that all its sites have approved."""
+    bars: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """By site: the researchers whom it has barred. Unlike `answers`, this outlasts an amendment."""
+    overlap_allowed_by: tuple[str, ...] = ()
+    """The sites that have ever allowed other jobs on the project's patients."""
 
     @property
     def name(self) -> str:
@@ -71,10 +75,30 @@ class HubProject:
         """Return whether all sites have approved a researcher's present key."""
         return self.agreed is not None and self.agreed.keys.get(researcher) == self.document.keys[researcher]
 
+    def barred_at(self, site: str) -> tuple[str, ...]:
+        """Return the researchers whom a site has barred. A project of an earlier release has only the answers."""
+        answer = self.answers.get(site)
+        return self.bars.get(site, answer.decision.barred if answer else ())
+
+    @property
+    def barred(self) -> frozenset[str]:
+        """The researchers whom any site has barred."""
+        return frozenset(name for site in self.document.sites for name in self.barred_at(site))
+
+    def amended(self, amendment: "HubProject") -> "HubProject":
+        """Return an amendment with all that its sites need not say again."""
+        bars = {site: self.barred_at(site) for site in self.document.sites}
+        return replace(amendment, agreed=self.agreed, bars=bars, overlap_allowed_by=self.overlap_allowed_by)
+
     def decide(self, site: str, decision: ProjectDecision, members: Membership) -> "HubProject":
         """Record a site's decision."""
         answer = SiteAnswer(decision=decision, since=members.enrolment(site).since)
-        decided = replace(self, answers={**self.answers, site: answer})
+        barred = decision.barred
+        if decision.verdict is not Verdict.APPROVED:  # an agent of an earlier release then lists nobody
+            barred = tuple(sorted({*barred, *self.barred_at(site)}))[:MAX_RESEARCHERS]
+        decided = replace(self, answers={**self.answers, site: answer}, bars={**self.bars, site: barred})
+        if decision.allows_overlap and site not in self.overlap_allowed_by:
+            decided = replace(decided, overlap_allowed_by=(*self.overlap_allowed_by, site))
         return replace(decided, agreed=self.document) if decided.is_approved(members) else decided
 
     def sites(
@@ -84,15 +108,16 @@ class HubProject:
         decisions = {site: self.decision_of(site, members) for site in self.document.sites}
         bar = {"verdict": Verdict.REJECTED, "message": f"the site has barred {caller}; ask its steward"}
         for site, decision in decisions.items():
-            if caller in decision.barred:
+            if caller in self.barred_at(site):
                 decisions[site] = decision.model_copy(update=bar)
+        is_barred = caller in self.barred
         return tuple(
             ProjectSite(
                 name=site,
                 verdict=decision.verdict,
                 message=decision.message,
                 is_connected=site in connected,
-                missing=decision.missing,
+                missing={} if is_barred else decision.missing,
             )
             for site, decision in decisions.items()
         )
@@ -139,6 +164,7 @@ def project_notices(
             digest=project.digest,
             is_ended=project.is_ended,
             removed=(*project.removed(researchers), *project.former)[:MAX_RESEARCHERS],
+            overlap_allowed_by=project.overlap_allowed_by,
         )
         for project in ranked[-MAX_PROJECTS:]
     )

@@ -76,7 +76,7 @@ def proposed(proposal: Proposal, before: HubProject | None, consortium: Consorti
         return before
     former = tuple(name for name in (*before.document.researchers, *before.former) if name not in document.keys)
     amendment = document.model_copy(update={"revision": revision + 1})
-    return HubProject(document=amendment, changed_at=now, since=since, former=former, agreed=before.agreed)
+    return before.amended(HubProject(document=amendment, changed_at=now, since=since, former=former))
 
 
 def _sites(proposal: Proposal, before: HubProject | None, consortium: Consortium) -> tuple[str, ...]:

@@ -14,9 +14,18 @@ from pydantic import ValidationError
 
 from fedjob_aggregator._federation.project_service import ProjectService
 from fedjob_aggregator._federation.projects import HubProject
-from fedjob_aggregator._federation.requests import HubRequest, check_limits, check_time, title_of, waits_for
+from fedjob_aggregator._federation.requests import (
+    HubRequest,
+    bar_failure,
+    check_limits,
+    check_time,
+    is_hidden,
+    title_of,
+    waits_for,
+)
 from fedjob_aggregator._federation.views import UNTAGGED, Tagged, tagged
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import Announcement
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobState
@@ -69,11 +78,13 @@ class RequestService:
         return tagged(self._view(self._request(name, caller, request_id)))
 
     def listing(self, name: str, caller: str) -> RequestList:
-        """Describe the requests of all researchers of a project."""
+        """Describe the requests of all researchers of a project; for a barred one, of the others only the earlier."""
         project = self.projects.project(name, caller)
-        requests = list(self._store.requests_of(project.name))
-        for request in requests:
-            _check_may_read(project, caller, request)
+        requests = [
+            _as_readable(project, caller, request)
+            for request in self._store.requests_of(project.name)
+            if request.signed.researcher == caller or not is_hidden(request, project, caller)
+        ]
         return RequestList(requests=tuple(map(self._view, requests)))
 
     def cancel(self, name: str, caller: str, request_id: str) -> None:
@@ -82,7 +93,7 @@ class RequestService:
         if caller not in (COORDINATOR, request.signed.researcher):
             allowed = f"only {request.signed.researcher}, who has asked for it, or the coordinator"
             raise Refusal(ErrorCode.FORBIDDEN, f"{allowed} can cancel analysis {request.number}")
-        self.fail(request_id, RequestFailure(reason="Cancelled", message=f"{caller} has cancelled the analysis"))
+        self.fail(request_id, RequestFailure(reason=Reason.CANCELLED, message=f"{caller} has cancelled the analysis"))
 
     def file(self, name: str, caller: str, request_id: str, file: str) -> Path:
         """Return a result of a request."""
@@ -168,7 +179,8 @@ class RequestService:
                 continue
             if earlier.signed.subject == subject:  # the hub was killed before it had stored the job
                 return earlier.signed
-            self.fail(earlier.signed.id, RequestFailure(reason="Cancelled", message="the job's manifest has changed"))
+            failure = RequestFailure(reason=Reason.CANCELLED, message="the job's manifest has changed")
+            self.fail(earlier.signed.id, failure)
         asked = Request(
             id=secrets.token_hex(16),
             project=project.digest,
@@ -208,8 +220,7 @@ class RequestService:
         request = self._store.requests.get(request_id)
         if request is None or request.project != project.name:
             raise Refusal(ErrorCode.NOT_FOUND, f"{project.name} has no request {quote(request_id)}")
-        _check_may_read(project, caller, request)
-        return request
+        return _as_readable(project, caller, request)
 
     def _view(self, request: HubRequest) -> RequestView:
         lines = self._waits_for(request) if request.is_open else []
@@ -238,7 +249,18 @@ class RequestService:
         return waits_for(request, sites, state.job_view(job.uid) if job else None, self._store.open_requests())
 
 
-def _check_may_read(project: HubProject, caller: str, request: HubRequest) -> None:
+def _as_readable(project: HubProject, caller: str, request: HubRequest) -> HubRequest:
+    """Return as much of a request as the caller may read."""
+    _check_is_approved(project, caller, request)
+    if not is_hidden(request, project, caller):
+        return request
+    failure = bar_failure(project, caller)
+    if request.signed.researcher != caller:
+        raise Refusal(ErrorCode.FORBIDDEN, failure.message)
+    return replace(request, failure=failure, files=())
+
+
+def _check_is_approved(project: HubProject, caller: str, request: HubRequest) -> None:
     """Until all sites have approved a researcher, allow only that person's own requests that have not run."""
     if caller == COORDINATOR or project.is_agreed_on(caller):
         return

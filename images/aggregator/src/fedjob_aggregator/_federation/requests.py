@@ -12,12 +12,14 @@ from typing import Any, Final
 from fedjob_aggregator._federation.jobs import HubJob
 from fedjob_aggregator._federation.membership import Membership
 from fedjob_aggregator._federation.projects import HubProject
-from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation import project_api
 from fedjob_protocol._federation.admin_api import JobView
 from fedjob_protocol._federation.jobs import FileInfo, JobFile, JobState, Verdict
 from fedjob_protocol._federation.obstacles import obstacle_lines, project_obstacles
 from fedjob_protocol._federation.project_api import MAX_FAILURE, ProjectSite, RequestFailure
+from fedjob_protocol._federation.projects import COORDINATOR
 from fedjob_protocol._federation.requested_analysis import RequestedAnalysis
 from fedjob_protocol._federation.requests import REQUEST_TIME, SignedRequest
 from fedjob_protocol._policy.workload import policy_of
@@ -44,11 +46,27 @@ class HubRequest:
     failure: RequestFailure | None = None
     files: tuple[FileInfo, ...] = ()
     """Its results, once it has them all."""
+    barred_at_end: tuple[str, ...] | None = None
+    """The researchers who were barred when it ended; ``None`` while it is open, or from an earlier release."""
 
     @property
     def is_open(self) -> bool:
         """True until it has results or a failure."""
         return self.failure is None and not self.files
+
+
+def is_hidden(request: HubRequest, project: HubProject, researcher: str) -> bool:
+    """Return whether a researcher is barred, and the request had not ended by then."""
+    if researcher == COORDINATOR or researcher not in project.barred:
+        return False
+    return request.barred_at_end is None or researcher in request.barred_at_end
+
+
+def bar_failure(project: HubProject, researcher: str) -> RequestFailure:
+    """Return all that a barred researcher learns of a request."""
+    sites = [site for site in project.document.sites if researcher in project.barred_at(site)]
+    problem = f"{shortened(sites, 10)}: the site has barred {researcher} from {project.name}"
+    return RequestFailure(reason=Reason.REFUSED_BY_SITE, message=f"{problem}; ask its steward")
 
 
 def title_of(analysis: RequestedAnalysis) -> str:
@@ -87,8 +105,10 @@ def check_time(signed: SignedRequest, now: datetime) -> None:
 def objection(
     request: HubRequest, project: HubProject, researchers: Membership, now: datetime
 ) -> RequestFailure | None:
-    """Return why an open request may not go on, whatever its sites say."""
+    """Return why an open request may not go on, whatever its sites say about its job."""
     researcher = request.signed.researcher
+    if researcher in project.barred:
+        return bar_failure(project, researcher)
     if project.has_ended(now):
         message = f"the project {project.name} has ended; its earlier reports remain"
     elif not project.has_researcher(researcher, researchers):

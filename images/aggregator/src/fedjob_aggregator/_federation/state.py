@@ -30,6 +30,7 @@ from fedjob_aggregator._federation.projects import HubProject
 from fedjob_aggregator._federation.requests import HubRequest, objection, outcome, site_objection
 from fedjob_aggregator._federation.views import job_view
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import LEASE_SECONDS, JobView
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.jobs import JobState
@@ -198,6 +199,8 @@ class HubState:
     def save_request(self, request: HubRequest) -> None:
         """Store a request, and log its arrival and its end."""
         before = self.store.requests.get(request.signed.id)
+        if before and before.is_open and not request.is_open:
+            request = replace(request, barred_at_end=tuple(sorted(self.store.projects[request.project].barred)))
         self.store.save_request(request)
         self._is_reconciled = False
         facts = {"project": request.project, "number": request.number, "researcher": request.signed.researcher}
@@ -298,7 +301,8 @@ class HubState:
             request = self.store.requests.get(job.request.id) if job.request else None
             cause = request.failure.message[:MAX_MESSAGE] if request and request.failure else ""
             if cause != job.objection:
-                self.save_job(replace(job, objection=cause))
+                is_cancelled = bool(request and request.failure and request.failure.reason == Reason.CANCELLED)
+                self.save_job(replace(job, objection=cause, is_cancelled=is_cancelled))
 
     def _compare_offers(self, job: HubJob) -> object:
         """Compare the offers of a job's sites if something has changed, and return what was compared."""

@@ -93,5 +93,6 @@ def job_view(job: HubJob, members: Membership, connected: AbstractSet[str], gran
         is_admitted=sum(site.is_admitted for site in sites) >= job.analysis.min_sites,
         sites=sites,
         files=tuple(job.files.values()),
+        cancellation=job.objection if job.is_cancelled else None,
     )
     return tagged(view)

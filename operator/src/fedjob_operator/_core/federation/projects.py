@@ -59,7 +59,9 @@ def hub_refusal(context: Context) -> Cause | None:
 
 
 def site_refusal(context: Context, view: JobView) -> Cause | None:
-    """Return the refusals of a project's job that the hub knows."""
+    """Return the refusals of a project's job that the hub knows, or its cancellation."""
+    if view.cancellation:
+        return Cause(reason=Reason.CANCELLED, message=view.cancellation)
     refusing = [site for site in view.sites if site.verdict is Verdict.REFUSED]
     if not refusing or not project_of(context.spec):
         return None

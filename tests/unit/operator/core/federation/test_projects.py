@@ -62,6 +62,16 @@ def test_one_refusal_ends_only_the_job_of_a_project(project, phase):
     assert "east: refused (barred)" in job.status.message
 
 
+def test_a_cancelled_analysis_is_no_refusal_by_its_sites():
+    job, scope = waiting(project="pair")
+    sites = tuple(Participation(name=name, verdict="Refused", message="gone") for name in ("east", "north"))
+    fields = {"analysis": scope.digest, "keys": scope.digest, "cancellation": "ada has cancelled the analysis"}
+    view = JobView(tag="1", uid="u", name="j", announced_at=EPOCH, state="Active", sites=sites, **fields)
+    job, _ = settled(job, seen().with_observed(analysis=scope, hub=HubSeen(job=view)))
+    assert (job.status.phase, job.status.reason) == (Phase.FAILED, "Cancelled")
+    assert job.status.message == "ada has cancelled the analysis"
+
+
 @pytest.mark.parametrize(
     ("code", "fails"), [(ErrorCode.FORBIDDEN, True), (ErrorCode.UNAVAILABLE, False), (None, False)]
 )

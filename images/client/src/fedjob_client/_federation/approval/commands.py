@@ -156,6 +156,7 @@ def _project_table(projects: list[dict[str, Any]]) -> Iterator[str]:
         yield f"{entry['analyses']:<10}{entry['state']:10}{entry['verdict']:18}{entry['until'] or '':12}{entry['name']}"
         if entry["message"]:
             yield f"  {entry['message']}"
+        yield from (f"  Warning: {warning}" for warning in entry["warnings"])
 
 
 def _table(entries: list[dict[str, Any]]) -> Iterator[str]:

@@ -142,18 +142,27 @@ def _rules(project: Project, limits: Disclosure, left_out: Sequence[str]) -> Ite
 
 
 def _risks(project: Project, limits: Disclosure) -> Iterator[str]:
-    yield "This is no guarantee of anonymity."
+    yield (
+        "This is no guarantee of anonymity. The checks stop accidents and simple attempts. A determined researcher may "
+        "still learn about a single patient, so approve only researchers whom you trust."
+    )
     if len(project.sites) >= MIN_PARTIES:
-        yield "The hub and the sites learn some small counts, also for refused analyses."
-        yield "If a model adjusts for the site, they may be able to estimate your site's sums, even about one patient."
+        yield (
+            "The researchers can work out some small counts from reports. "
+            "The hub and the sites learn more of them, also for refused analyses."
+        )
+        yield "If a model adjusts for the site, they all may estimate your site's sums, even about one patient."
     else:
-        yield f"With fewer than {MIN_PARTIES} sites nothing is masked: the coordinator sees your site's own figures."
+        yield (
+            f"With fewer than {MIN_PARTIES} sites nothing is masked: "
+            "the coordinator and the researchers can see your site's own figures."
+        )
     yield "A refusal tells the researcher that a group is small. That can confirm a guess about a patient."
     yield "If all in a group share a diagnosis, the totals show it."
-    yield "Extreme values can show, and medians show the hub which values occur."
+    yield "Extreme values can show in reports, and medians show the hub which values occur."
     yield (
-        "Someone who sees the totals may work out values in a small group, by trying possibilities, "
-        "by knowing its other patients, or from other studies of them."
+        "A researcher, the hub or a site may work out values in a small group from the totals, "
+        "by trying possibilities, by knowing its other patients, or from other studies of them."
     )
     yield "The checks do not protect against two sites that work together, or a hub or site that changes the software."
     checked = Project.model_fields["workloads"].default

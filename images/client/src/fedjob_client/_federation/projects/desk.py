@@ -17,6 +17,7 @@ from fedjob_client._federation.projects.cohorts import audit_removals
 from fedjob_client._federation.projects.ending import enforce_end
 from fedjob_client._federation.projects.records import ProjectRecord, ProjectStore
 from fedjob_client._federation.projects.verdicts import decision_on
+from fedjob_client._federation.projects.warnings import other_sites_with_overlap, project_warnings
 from fedjob_client._federation.status_log import StatusLog
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.routes import __version__
@@ -61,6 +62,7 @@ class ProjectDesk:
                 # Without one of these, the agent has yet to fetch the document.
                 if record and (record.proposed or record.problem or record.ending):
                     decision = decision_on(self._folder, record, policy, utc_now())
+                    self._warn(record, policy)
                     self._report(record, decision)
                     decisions[notice.name] = decision
         return decisions
@@ -69,10 +71,30 @@ class ProjectDesk:
         with self._store.changing(notice.name) as old:
             if old is None:
                 self._folder.check_room()
-                return None if notice.is_ended else self._store.write(ProjectRecord(notice=notice))
+                return None if notice.is_ended else self._store_news(ProjectRecord(notice=notice), known=())
             if old.notice == notice and old.is_listed:
                 return old
-            return self._store.write(_updated(old, notice))
+            return self._store_news(_updated(old, notice), known=old.notice.overlap_allowed_by)
+
+    def _store_news(self, record: ProjectRecord, known: Sequence[str]) -> ProjectRecord:
+        """Store a record, and log the sites that have allowed an overlap. A full disk must not hold up an ending."""
+        stored = self._store.write(record)
+        for site in other_sites_with_overlap(record, self._folder.site):
+            if site not in known:
+                self._audit_overlap(record, f"the site {site}")
+        return stored
+
+    def _audit_overlap(self, record: ProjectRecord, who: str) -> None:
+        self._folder.check_room()
+        event = f"{who} has allowed other jobs on the project's patients"
+        self._folder.audit("federation", project=record.name, analysis={"event": event})
+
+    def _warn(self, record: ProjectRecord, policy: SitePolicy) -> None:
+        topic = f"warnings of {record.name}"
+        if warnings := list(project_warnings(record, policy, self._folder.site)):
+            self._status.tell(topic, f"project {record.name}: {' '.join(warnings)}", logging.WARNING)
+        elif topic in self._status:
+            self._status.tell(topic, f"project {record.name}: its warnings have ended")
 
     def _unlist(self, name: str) -> None:
         """Stop a project's work, but keep its cohort: the hub may have been restored from too old a backup."""
@@ -89,6 +111,8 @@ class ProjectDesk:
         is_refused = decision.verdict is Verdict.REFUSED
         if is_new:
             self._folder.check_room()
+            if decision.allows_overlap and not (record.told and record.told.allows_overlap):
+                self._audit_overlap(record, "this site")
             told = decision.model_dump(mode="json", by_alias=True)
             refused = decision.message if is_refused else None
             self._folder.audit("decision", project=record.name, told=told, refused=refused)

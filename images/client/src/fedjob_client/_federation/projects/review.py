@@ -24,6 +24,7 @@ from fedjob_client._federation.projects.records import (
     ProjectStore,
 )
 from fedjob_client._federation.projects.verdicts import decision_on, obstacle_to_approval
+from fedjob_client._federation.projects.warnings import project_warnings
 from fedjob_client._federation.screen import Screen, Section, literal, section, section_lines
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
@@ -281,6 +282,7 @@ class ProjectReview:
             "sites": list(project.sites) if project else [],
             "until": project.until.isoformat() if project else None,
             "isAmendment": record.is_amendment,
+            "warnings": list(project_warnings(record, policy, self._folder.site)),
         }
 
     def _facts(self, record: ProjectRecord, policy: SitePolicy) -> Iterator[str]:
@@ -289,6 +291,7 @@ class ProjectReview:
         yield f"State: {entry['state']}; here: {entry['verdict']}"
         if entry["message"]:
             yield f"Note: {entry['message']}"
+        yield from (f"Warning: {warning}" for warning in entry["warnings"])
         if approval := record.approval:
             yield f"Revision {approval.document.revision} was approved: {approval.at:%Y-%m-%d %H:%M} UTC"
             with suppress(RefusedError):  # the note names the damaged file

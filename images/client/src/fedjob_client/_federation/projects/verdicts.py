@@ -7,16 +7,18 @@ Researchers read the messages, so these have neither counts nor paths.
 from collections.abc import Iterator
 from datetime import datetime
 
+from fedjob_client._datasets.cohort_state import CohortDefinition, definition_of
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.projects.cohorts import cohort_version, pause_of
 from fedjob_client._federation.projects.records import ProjectRecord
+from fedjob_client._federation.projects.warnings import allows_overlap, ignores_held_out
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import Verdict
-from fedjob_protocol._federation.projects import Project, ProjectDecision
+from fedjob_protocol._federation.projects import MAX_RESEARCHERS, Project, ProjectDecision
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
 from fedjob_protocol.wire import MAX_MESSAGE
@@ -26,10 +28,15 @@ def decision_on(folder: AgentFolder, record: ProjectRecord, policy: SitePolicy, 
     """Return the site's answer to the document that the hub announces."""
     verdict, message = _verdict(folder, record, policy, now)
     missing = record.approval.missing if record.approval and verdict is Verdict.APPROVED else {}
-    researchers = record.approved.researchers if record.approved and verdict is Verdict.APPROVED else ()
-    barred = tuple(name for name in researchers if name in record.barred)
+    documents = filter(None, (record.proposed, record.approved))
+    researchers = dict.fromkeys(name for project in documents for name in project.researchers)
     return ProjectDecision(
-        verdict=verdict, digest=record.notice.digest, message=message[:MAX_MESSAGE], missing=missing, barred=barred
+        verdict=verdict,
+        digest=record.notice.digest,
+        message=message[:MAX_MESSAGE],
+        missing=missing,
+        barred=tuple(name for name in researchers if name in record.barred)[:MAX_RESEARCHERS],
+        allows_overlap=allows_overlap(policy, record.name),
     )
 
 
@@ -57,7 +64,11 @@ def obstacle_to_approval(folder: AgentFolder, record: ProjectRecord, policy: Sit
         return record.problem or "project: the site has yet to receive it; start the site's agent"
     if project.has_ended(now):
         return f"until: its last day was {project.until}; propose it with a later one"
-    objections = [*_amendment_objections(record.approved, project), *_objections(folder, project, policy)]
+    objections = [
+        *_amendment_objections(record.approved, project),
+        *_objections(folder, project, policy),
+        *_held_out_objections(record.approved, project, policy),
+    ]
     return objections[0] if objections else None
 
 
@@ -110,6 +121,20 @@ def _amendment_objections(approved: Project | None, project: Project) -> Iterato
     # The difference between the totals of two sets of sites would show single sites.
     if (project.hub, project.sites, project.data) != (approved.hub, approved.sites, approved.data):
         yield "project: an amendment cannot change the hub, the sites or the data; propose a new project"
+
+
+def _held_out_objections(approved: Project | None, project: Project, policy: SitePolicy) -> Iterator[str]:
+    """Keep held-out rows from becoming part of studies. A cohort that has them already stays as it is."""
+    if not ignores_held_out(policy, project):
+        return
+    has_them_already = approved and ignores_held_out(policy, approved) and _sample(approved) == _sample(project)
+    if not has_them_already:
+        problem = f"the site does not offer its held-out rows of {project.data}, but a project's studies use all rows"
+        yield f"heldOut: {problem}; ask the site to remove heldOut, and to export only the rows that it offers"
+
+
+def _sample(project: Project) -> CohortDefinition:
+    return definition_of(project).model_copy(update={"columns": frozenset()})
 
 
 def _objections(folder: AgentFolder, project: Project, policy: SitePolicy) -> Iterator[str]:
