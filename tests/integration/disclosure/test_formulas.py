@@ -34,7 +34,7 @@ def table():
     ],
 )
 def test_the_only_patient_in_two_groups_is_refused_however_the_product_is_written(tmp_path, table, formula):
-    analysis = LocalProject(tmp_path, table).ask(formula)
+    analysis = LocalProject(tmp_path, table, derived={"capped": "pmin(marker / 1000, statin)"}).ask(formula)
     assert "minCell" in analysis.refusal
     assert analysis.exchanges == []
 
@@ -64,7 +64,7 @@ def test_the_sign_of_a_computed_count_answers_no_guess(tmp_path):
     of_youngest = (1000 * table.age + table.marker).min()
     below, above = (f"I(1000 * age + marker - {of_youngest + error:.2f}) ~ sex" for error in (-0.01, 0.01))
     for formula in (below, above):
-        assert "has only counts" in project.ask(formula, model="poisson").refusal
+        assert "not among the forms" in project.ask(formula, model="poisson").refusal
     project.fit("I(visits + ill) ~ sex", model="poisson")
     with pytest.raises(AlgorithmError, match="negative"):
         project.ask(above, model="poisson", is_exception=True)

@@ -160,7 +160,8 @@ def test_a_subgroup_of_one_patient_or_none_is_left_out_alike_and_the_plan_goes_o
         # The logarithm is infinite in any row, so a site that has one objects.
         oldest = {"formula": "marker ~ log(0 * pulse)", "subset": f"age > {age}"}
         models = {"oldest": oldest, "women": {"subset": "sex == 'female'"}}
-        analysis = LocalProject(tmp_path / str(age), table).fit("marker ~ age", models=models, **settings)
+        project = LocalProject(tmp_path / str(age), table, derived={"infinite": "log(0 * pulse)"})
+        analysis = project.fit("marker ~ age", models=models, **settings)
         left_out, women = analysis.result.models
         assert of_model("oldest") in analysis.clearance.withheld
         assert "widen its subset" in left_out.reason
@@ -172,14 +173,18 @@ def test_a_subgroup_of_one_patient_or_none_is_left_out_alike_and_the_plan_goes_o
 
 @pytest.mark.slow
 def test_refusals_name_the_model_and_a_way_on(tmp_path):
-    project = LocalProject(tmp_path, with_women(followed(144), east=1), statistics={"allowSiteEstimates": False})
+    table = with_women(followed(144), east=1)
+    named = {"limit": "age > 50 + 25 * ill", "huge": "exp(pulse)", "pole": f"1 / (pulse - {table.pulse[0] + 1e-6})"}
+    table.loc[1:, "pulse"] += 0.05
+    project = LocalProject(tmp_path, table, statistics={"allowSiteEstimates": False}, derived=named)
     published = {"coefficients": {"(Intercept)": 0, "age": 0.01}}
     for model, words in [
         ({"formula": "ill ~ age", "validation": published}, "stated coefficients"),
         ({"formula": "marker ~ ill + I(age > 50 + 25 * ill)", "effect": "ill"}, "write it as an interaction"),
         ({"by": "guess"}, "use a threshold"),
         ({"propensity": "ward ~ exp(pulse)"}, "huge values"),
-        ({"propensity": "ward ~ I(1 / (pulse - 71.35))"}, "have a pole"),
+        ({"propensity": "ward ~ I(1 / (pulse - 71.35))"}, "not among the forms"),
+        ({"propensity": f"ward ~ I({named['pole']})"}, "could rest on a single patient"),
         ({"subset": ".site != 'east'"}, "needs allowSiteEstimates"),
         ({"formula": WITHIN_SITES, "effect": "ward", "periods": [300, 330]}, "wider periods"),
     ]:

@@ -75,7 +75,7 @@ def test_a_stratified_fit_starts_elsewhere_and_still_finds_aliased_and_separated
 
 def test_table_one_has_true_totals_and_medians_only_of_the_whole_sample(tmp_path):
     table = with_women(patients(rows=240, sites=4), east=1)
-    project = LocalProject(tmp_path, table)
+    project = LocalProject(tmp_path, table, derived={"raised": "marker + 100 * ill"})
     whole = project.fit("ill ~ marker", by="sex")
     marker = described(whole)["marker"]
     assert marker.overall.quartiles == pytest.approx(table.marker.quantile([0.25, 0.5, 0.75]).tolist())

@@ -97,7 +97,8 @@ class Project:
     def columns(self) -> Records[dict[str, Any]]:
         """Return a record for each column, with its shares of missing values. `details` has the project's document."""
         view = self._access.project(self.name)
-        notes = [_MISSING, *gap_notes(view.project)]
+        derived = [f"analyses can also use {name} = {text}" for name, text in view.project.derived.items()]
+        notes = [_MISSING, *derived, *gap_notes(view.project)]
         return Records(project_column_rows(view), view.project.model_dump(mode="json"), notes=notes)
 
     def sites(self) -> Records[ProjectView]:

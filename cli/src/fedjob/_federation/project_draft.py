@@ -5,12 +5,13 @@ The draft is that of any federation, from the project's part of the catalogue. A
 """
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pydantic.alias_generators import to_snake
 
 from fedjob._errors import ManifestError, UsageError
 from fedjob._federation.draft import draft_from
+from fedjob._federation.project_derived import with_derived
 from fedjob._federation.project_offers import check_covered, project_offers
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
@@ -43,7 +44,7 @@ def draft_in_project(federation: str, view: ProjectView, request: TablesRequest)
         secure=len(project.sites) >= MIN_PARTIES,
         project=project.name,
     )
-    draft = draft_from(source, request)
+    draft = draft_from(source, replace(request, study=with_derived(request.study, project)))
     check_covered(check_document(draft.document).spec, project)
     return draft
 

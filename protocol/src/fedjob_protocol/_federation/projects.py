@@ -4,15 +4,20 @@ The coordinator writes a `Proposal`. The hub adds the researchers' keys, and eac
 resulting `Project`. A later proposal of the same name is an *amendment*, and is approved again.
 """
 
+from collections.abc import Mapping
 from datetime import UTC, date, datetime
 from typing import Annotated, Final
 
-from pydantic import Field
+from pydantic import Field, ValidationInfo, field_validator
 
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.names import MAX_SITES, Label
+from fedjob_protocol._formula.derived import defined
+from fedjob_protocol._formula.parser import parse
+from fedjob_protocol._formula.tree import DerivedColumn, FormulaError
 from fedjob_protocol._privacy.secure_api import Identity, digest_of
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
 from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText, is_absent
 
@@ -42,6 +47,10 @@ class Proposal(Message):
     """The sample has only the rows with a value in each of these columns."""
     subset: Annotated[Line, Field(min_length=1, max_length=2000)] | None = None
     """The sample has only the rows that meet this condition, such as `age >= 18`."""
+    derived: dict[Name, Annotated[Line, Field(min_length=1, max_length=2000)]] = Field(
+        default={}, exclude_if=lambda derived: not derived
+    )
+    """Expressions by name, such as `egfr: 175 * creatinine^-1.154 * age^-0.203`, which analyses use like columns."""
     sites: tuple[Label, ...] = Field(default=(), max_length=MAX_SITES)
     """The sites that take part in every analysis. Default: all that have joined."""
     workloads: tuple[Identifier, ...] = Field(default=("studies",), min_length=1, max_length=10)
@@ -50,6 +59,36 @@ class Proposal(Message):
     """In an amendment, a new date makes each site read its table again."""
     until: date
     """The last day, in UTC. The sites then delete the project's rows."""
+
+    @property
+    def definitions(self) -> tuple[DerivedColumn, ...]:
+        """The columns of `derived`, each after those that it uses."""
+        return _definitions(self.derived)
+
+    @field_validator("derived")
+    @classmethod
+    def _check_derived(cls, derived: dict[str, str], info: ValidationInfo) -> dict[str, str]:
+        definitions = _definitions(derived)
+        if "columns" not in info.data:  # they have an error of their own
+            return derived
+        keys = set(map(name_key, info.data["columns"]))
+        for each in definitions:
+            if name_key(each.alias) in keys:
+                raise ValueError(f"{each.alias} is among the columns; choose a new name")
+            if unknown := each.columns - keys:
+                remedy = "add it there, or put a value in quotes"
+                raise ValueError(f"{each.alias} reads {min(unknown)!r}, which is not among the columns; {remedy}")
+        return derived
+
+
+def _definitions(derived: Mapping[str, str]) -> tuple[DerivedColumn, ...]:
+    trees = []
+    for name, text in derived.items():
+        try:
+            trees.append((name, parse(text)))
+        except FormulaError as error:
+            raise FormulaError(f"{name}: {error}") from None
+    return defined(trees)
 
 
 class Project(Proposal):

@@ -10,7 +10,7 @@ of a column is its normalised name.
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
@@ -94,6 +94,10 @@ class WorkloadPolicy:
 
     def foreseen_objections(self, job: ClientConfig, terms: SiteTerms) -> Iterable[Objection]:
         """Yield, for the forecast, the refusals that the workload's checks on rows will raise under these terms."""
+        return ()
+
+    def project_objections(self, job: ClientConfig, earlier: Sequence[ClientConfig]) -> Iterable[str]:
+        """Yield why a job may not follow the ``earlier`` ones of its project, each with the ways on."""
         return ()
 
     def site_model(self, job: ClientConfig, terms: SiteTerms) -> ModelConfig:

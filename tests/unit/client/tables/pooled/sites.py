@@ -73,6 +73,12 @@ class Sites:
             )
         self.freeze()
 
+    def name(self, *expressions):
+        """Let the stewards approve some expressions."""
+        derived = {f"named{number}": text for number, text in enumerate([*self.project.derived.values(), *expressions])}
+        self.project = Project.model_validate(self.project.model_dump() | {"derived": derived})
+        return self
+
     def freeze(self):
         wanted = Wanted(dates=frozenset(self.project.columns)).with_roles(self.group)
         self.rows = []
@@ -103,6 +109,11 @@ class Sites:
 
     def refusal(self, formula, **parameters):
         return self.ask(formula, **parameters).refusal or ""
+
+    def analysis(self, formula, **parameters):
+        """Return an analysis as the first site sees it."""
+        config = permitted(self.members[0].site, study(formula, **parameters))
+        return trainer_part_of(config).project_analysis(config, self.project, self.rows[0])
 
     def hiding(self, site, row):
         patients = self.tables[site].get(self.group, np.arange(len(self.rows[site])))

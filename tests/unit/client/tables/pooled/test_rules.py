@@ -18,6 +18,14 @@ def with_a(counts):
     return tables
 
 
+def with_one_weighing(weight):
+    tables = made_up()
+    for table in tables:
+        table["weight"][table["weight"] == weight] += 0.1
+    tables[0]["weight"][0] = weight
+    return tables
+
+
 def with_one_aged_fifty():
     tables = made_up(rows=200)
     tables[0]["age"][0] = 50
@@ -96,7 +104,7 @@ def test_two_main_effects_may_not_meet_in_one_patient(tmp_path, levels):
     for table in tables:
         table["b"][:40] = 0
     tables[0]["b"][0] = 1
-    sites = Sites(tmp_path, tables, levels)
+    sites = Sites(tmp_path, tables, levels).name("b + weight/1e4")
     assert f"a with b {SMALL}" in sites.refusal("ill ~ a + b + age")
     assert SMALL in sites.refusal("ill ~ I(2 * a) + I(b + weight/1e4) + age")
     assert SMALL in sites.refusal("weight ~ a * age + b")
@@ -134,7 +142,7 @@ def test_a_guess_gets_the_same_refusal_whether_or_not_the_patient_exists(tmp_pat
     answers = set()
     for name, tables in (("one", with_one_aged_fifty()), ("none", made_up(rows=200))):
         tables[1]["crp"][0] = 1000
-        sites = Sites(tmp_path / name, tables)
+        sites = Sites(tmp_path / name, tables).name("(age > 50) + crp/1e4", "abs(age - 50)")
         assert not sites.refusal("weight ~ pmin(age, 49)")
         answers.add(sites.refusal(formula, **settings))
     (answer,) = answers
@@ -245,14 +253,16 @@ def test_an_exception_serves_one_analysis(tmp_path):
         ("ill ~ I(weight == 83.4)", "do not list as a category"),
         ("ill ~ I(sex == 'femle')", "check its spelling"),
         ("ill ~ I(age^2) + I(age^3) + log(age) + sqrt(age) + I(1/age)", "4 curved functions of age"),
-        ("ill ~ I(1/(weight - 83.45))", "have a pole"),
-        ("ill ~ I((weight/100)^60)", "steep"),
+        ("ill ~ I(1/(weight - 83.45))", "not among the forms"),
+        ("ill ~ I(1/(weight - 83.400001))", "could rest on a single patient"),
+        ("ill ~ I((weight/100)^60)", "could rest on a single patient"),
         ("ill ~ log(sex)", "cannot be computed"),
         ("ill ~ " + ":".join(f"cut({name}, 0:90)" for name in ("age", "crp")), "more than 2000 groups"),
     ],
 )
 def test_a_dangerous_form_is_refused_with_its_cause(tmp_path, formula, cause):
-    assert cause in Sites(tmp_path, made_up()).refusal(formula)
+    named = ["60 * (age - 50)", "age^3", "1/age", "1/(weight - 83.400001)", "(weight/100)^60"]
+    assert cause in Sites(tmp_path, with_one_weighing(83.4)).name(*named).refusal(formula)
 
 
 def test_only_declared_levels_form_a_factor(tmp_path):
@@ -273,7 +283,7 @@ def test_the_subset_of_a_project_is_a_condition_on_its_columns(tmp_path):
 
 def test_slight_noise_does_not_disguise_a_column_of_one_patient(tmp_path):
     tables = [table | {"reweighed": table["weight"] + table["a"]} for table in with_a([1, 0, 0])]
-    sites = Sites(tmp_path, tables)
+    sites = Sites(tmp_path, tables).name("reweighed * age^0.0001")
     assert not sites.refusal("crp ~ weight")
     assert SMALL in sites.refusal("crp ~ I(reweighed * age^0.0001)")
 

@@ -57,11 +57,6 @@ def is_dominated(call: Node, sample: Sample) -> bool:
     return bool(squares[:-few].sum() < required_share * squares.sum())
 
 
-def is_steep(call: Node) -> bool:
-    """Return whether a term can grow faster than the usual powers."""
-    return _degree(call) > MILD_DEGREE
-
-
 def has_pole(call: Node, sample: Sample) -> bool:
     """Return whether a function could fail or peak at one value amid the others, whether or not a row has it."""
     if divisors := _divisors(call):

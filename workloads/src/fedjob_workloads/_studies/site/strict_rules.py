@@ -10,7 +10,7 @@ The *offer* is what the policy allows for this table; ``offer.own`` names the da
 *guess* is an expression that aims at one patient, such as ``weight == 83.4``. A column's *key* is its normalised name.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -51,7 +51,7 @@ from fedjob_workloads._studies.site.dates import check_dates
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.offsets import has_steep_offset
 from fedjob_workloads._studies.site.sample import Sample, expressions
-from fedjob_workloads._studies.site.shapes import has_pole, is_computed_number, is_dominated, is_steep, rises_and_falls
+from fedjob_workloads._studies.site.shapes import rises_and_falls
 from fedjob_workloads._studies.survival.disclosure import objections
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
@@ -205,13 +205,6 @@ class ClearedRules(StrictRules):
         self._check_positive(selection, sample)
         self._check_choice_of_sites(selection)
         check_dates(_summed(selection), selection.formula, sample)
-        if not self.clearance.is_exception:
-            # On all rows, since the few rows of a subset may not show that a function changes direction.
-            calls = _computed_numbers([*selection.required, *selection.computed_descriptions])
-            _refuse_singling(
-                (call for call in calls if has_pole(call, sample) and sample.has_rare_values(call)), sample
-            )
-            _refuse_singling(_with_telling_sign(selection.formula, sample), sample)
 
     @override
     def _check_fit(self, frame: Frame, columns_with_small_groups: Collection[str]) -> None:
@@ -220,10 +213,6 @@ class ClearedRules(StrictRules):
         self._check_model(frame)
         if reasons := [*objections(frame), *_site_estimates(frame, self.limits)]:
             raise RefusedError("; ".join(reasons))
-        if not self.clearance.is_exception:
-            sample = ModelColumns(frame).sample
-            calls = _computed_numbers(_summed(frame.selection))
-            _refuse_singling((call for call in calls if is_steep(call) and is_dominated(call, sample)), sample)
 
 
 def _summed(selection: Selection) -> tuple[Node, ...]:
@@ -234,10 +223,6 @@ def _summed(selection: Selection) -> tuple[Node, ...]:
 def _is_left_out(selection: Selection, columns: Mapping[str, Values]) -> bool:
     """Return whether the subset excludes this site by its name. Having no row then answers no guess."""
     return SITE in columns and leaves_out(selection.parameters.subset, columns[SITE].levels[0])
-
-
-def _computed_numbers(variables: Iterable[Node]) -> list[Node]:
-    return [node for variable in variables for node in expressions(variable) if is_computed_number(node)]
 
 
 def _with_telling_sign(formula: Formula, sample: Sample) -> Iterator[Node]:

@@ -12,6 +12,7 @@ approved *project* needs a researcher's signature in place of its own approval.
 
 from dataclasses import dataclass, replace
 
+from fedjob_client._federation.approval.earlier_jobs import check_against_earlier
 from fedjob_client._federation.approval.protection import protection
 from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope
 from fedjob_client._federation.projects.records import ProjectStore
@@ -145,6 +146,8 @@ def if_approved(
     try:
         analysis = _verified(store, record, policy)
         project = covering_project(ProjectStore(store.folder), notice, analysis, policy, utc_now())
+        if project:
+            check_against_earlier(store, record, analysis.config)
         keys_at_start = start.keys if start and start.subject == subject_of(analysis) else None
         secure_sums = protection(analysis, policy.require, trust, notice.keys, keys_at_start)
     except RefusedError as error:

@@ -45,8 +45,13 @@ def changes(approved: Project, amended: Project) -> Iterator[str]:
     for name in amended.columns:
         if name in approved.columns and before.get(name) != after.get(name):
             yield f"{_column(name, before.get(name))} -> {_column(name, after.get(name))}"
+    for name in approved.derived | amended.derived:
+        if name not in amended.derived:
+            yield f"derived: drops {literal(name)}"
+        elif approved.derived.get(name) != amended.derived[name]:
+            yield f"derived: defines {literal(name)} as {literal(amended.derived[name])}"
     for path, (old, new) in differences(approved, amended).items():
-        if path.partition(".")[0] not in (*lists, "keys", "declared"):
+        if path.partition(".")[0] not in (*lists, "keys", "declared", "derived"):
             yield f"{path}: {literal(old)} -> {literal(new)}"
     if amended.refresh != approved.refresh:
         yield "Your site reads its table again, and adds new patients to the project."
@@ -83,6 +88,10 @@ def _data(project: Project) -> Iterator[str]:
     yield f"Only these columns of {project.data}:"
     for name in project.columns:
         yield f"- {_column(name, declared.get(name))}"
+    if project.derived:
+        yield "Analyses may also use these computed columns. Ask why each is needed, since one could aim at a patient:"
+    for name, expression in project.derived.items():
+        yield f"- {literal(name)}, defined as {literal(expression)}"
     if project.subset:
         yield f"Only the patients with {literal(project.subset)}"
     if project.complete:
@@ -119,6 +128,10 @@ def _rules(project: Project, limits: Disclosure, left_out: Sequence[str]) -> Ite
     yield (
         "You approve once. These researchers then run any number of analyses without asking you. "
         "One that brings code, or asks for an exception to the rules, still waits for a person."
+    )
+    yield (
+        "They can use the columns with thresholds, intervals, splines, logarithms, squares and everyday combinations "
+        "such as BMI. Any other arithmetic needs an amendment or an exception, and so your approval."
     )
     if len(project.sites) >= MIN_PARTIES:
         yield (

@@ -8,11 +8,13 @@ which k is the largest ``statistics.minCell`` of the sites:
     also without the patients of any one site.
 
 Any combination of accepted columns has a last one, from which the others differ in k patients. So no combination
-selects fewer, even for a site that subtracts its own part. The rule does not cover columns that only nearly cancel.
+selects fewer, even for a site that subtracts its own part. The rule does not cover columns that only nearly cancel;
+`leverage` adds a test of single columns that one patient dominates.
 
 Start with `judge`, which has the steps from an analysis to its verdict. `ledger` has the earlier columns, and
 `submission` the new ones. `counting` exchanges the masked counts, which come from `depth`, `explanation` and
 `fit_count`. `by_site` and `withdrawal` concern sums that show one site's part, and test them with `isolation`.
+`alone` has the rules of a project whose sites are too few to count together.
 
 These modules do no I/O, and know no formulas.
 """

@@ -2,8 +2,9 @@
 
 1. The depth of each new column, and the number of analysed patients, each only up to its limit.
 2. Flags: is a total too small without this site's part? Do this site's own rules object?
-3. Flags, only if a column without depth is not explained yet: has this site a patient in some plain cell?
-4. Flags: is an explanation false at this site? Does a term vary here?
+3. The rough spread of each computed number. Flags, only if a column without depth is not explained yet: has this site
+   a patient in some plain cell?
+4. Flags: is an explanation false at this site? Does a term vary here? Does one patient dominate it?
 
 The order protects patients. In a subset of one patient, the flags of 3 and 4 would list that patient's categories, so
 they are asked only about columns that come before any failure.
@@ -84,8 +85,10 @@ class PooledCount:
         """Accept the analysis, or raise `RuleError`."""
         totals = yield from add_up(self._depths())
         yield from self._subtract_own(totals)
-        yield from self._explain()
-        flags = yield from add_up(self._confirmations())
+        is_filled = self._unexplained_cells()
+        totals = yield from add_up({**is_filled, **self._covers()})
+        self._explain_by([cell for cell in is_filled if not totals[cell]])
+        flags = yield from add_up(self._confirmations(totals))
         for trial in self._trials:
             trial.note_contradictions(flags)
         self._check_demands()
@@ -161,19 +164,28 @@ class PooledCount:
             figures += [figure for figure in self._optional if not trial.has_failed(figure)]
         return figures
 
-    def _explain(self) -> Dialogue[None]:
+    def _covers(self) -> Counts:
+        """Return the spreads, unless the analysis has failed already and they could describe a small group."""
+        counts: Counts = {}
+        if not any(demand.trial.has_failed(demand.figure) and not demand.is_waived for demand in self._demands):
+            for count in self._fits:
+                counts |= count.covers(gives_cover=self._terms.gives_cover)
+        return counts
+
+    def _unexplained_cells(self) -> dict[Column, int]:
+        """Say for each plain cell that could explain a column by being empty whether it has a patient here."""
         unexplained = self._find_relations()
         if not unexplained:
-            return
+            return {}
         known = self._ledger.empty
         cells = [cell for cell in self._rows.plain_cells(unexplained, self._all_columns) if cell not in known]
-        is_filled: Counts = {
-            cell: bool(self._rows.column(cell).any()) or not self._rows.can_compute([cell]) for cell in cells
-        }
-        sites_with_patients = yield from add_up(is_filled)
+        return {cell: bool(self._rows.column(cell).any()) or not self._rows.can_compute([cell]) for cell in cells}
+
+    def _explain_by(self, empty_cells: Sequence[Column]) -> None:
+        known = self._ledger.empty
         empty = list(known)
-        for cell in sorted(cells, key=len):
-            if not sites_with_patients[cell] and not any(set(wider) <= set(cell) for wider in empty):
+        for cell in sorted(empty_cells, key=len):
+            if not any(set(wider) <= set(cell) for wider in empty):
                 empty.append(cell)
         if len(empty) > len(known):
             self._ledger = self._ledger.with_fields(empty=tuple(empty))
@@ -187,13 +199,13 @@ class PooledCount:
         made_up = self._rows.made_up(self._all_columns, self._ledger, self.submission.analysed)
         return [column for trial, columns in open_columns.items() for column in trial.explain(made_up, columns)]
 
-    def _confirmations(self) -> Counts:
+    def _confirmations(self, covers: Counts) -> Counts:
         flags: Counts = {}
         for trial in self._trials:
             flags |= trial.contradictions(self._rows)
         if not self._unmet_demand():
             for count in self._fits:
-                flags |= count.variation()
+                flags |= count.variation(covers)
         return flags
 
     def _unmet_demand(self) -> _Demand | None:

@@ -13,6 +13,7 @@ import numpy as np
 from fedjob_client._tables.pooled import refusals
 from fedjob_client._tables.pooled.exchange import Counts, RuleError
 from fedjob_client._tables.pooled.ledger import fingerprint
+from fedjob_client._tables.pooled.leverage import LeverageTest
 from fedjob_client._tables.pooled.submission import CohortRows, Submission, Terms, columns_of
 from fedjob_client._tables.pooled.trial import Trial
 from fedjob_protocol._numerics.patients import count_patients
@@ -35,10 +36,12 @@ class FitCount:
             [(figure.name, figure.columns) for figure in fit.fitted],
             [(figure.name, figure.columns) for figure in fit.terms],
             fit.measured,
+            *([fit.spreads, fit.has_site_estimates] if fit.spreads else ()),
         )
         self._is_open = self.fingerprint not in settled and not terms.is_exception
         self._counts_patients = self._is_open and fit.is_pooled  # otherwise each site has applied its own limits
         self.trial = Trial((), columns_of(fit.fitted) if self._is_open else (), terms.min_cell, separable=fit.separable)
+        self._leverage = LeverageTest(fit.spreads if self._is_open else (), rows, terms.min_cell)
 
     def depths(self, *, gives_cover: bool) -> Counts:
         """Return this site's depths and its number of patients."""
@@ -62,8 +65,14 @@ class FitCount:
         """Return whether some site has flagged the number of patients in `shortfalls`."""
         return bool(flags.get((self, "too few")))
 
-    def variation(self) -> Counts:
-        """Flag the terms that vary here, and an outcome that has other values than 0 and 1."""
+    def covers(self, *, gives_cover: bool) -> Counts:
+        """Return the spread with which this site's patients hide an extreme one elsewhere."""
+        if self.fit.has_site_estimates:
+            return {}
+        return self._leverage.covers(gives_cover=gives_cover and self.fit.informs_fit)
+
+    def variation(self, covers: Counts) -> Counts:
+        """Flag the terms that vary here or that one patient dominates, and an outcome that is not only 0 and 1."""
         fit = self.fit
         flags: Counts = {}
         if not self._is_open:
@@ -71,6 +80,8 @@ class FitCount:
         for column in columns_of(fit.terms):
             values = self._rows.column(column)[self._is_analysed]
             flags[self, column] = fit.informs_fit and bool((values != values[:1]).any())
+        for name, is_dominated in self._leverage.dominated(covers).items():
+            flags[self, "dominated", name] = is_dominated
         if fit.measured:
             flags[self, "measured"] = not np.isin(self._rows.matrix(fit.measured.columns), (0, 1)).all()
         return flags
@@ -82,6 +93,9 @@ class FitCount:
             return
         if fit.measured and not sites[self, "measured"]:
             raise RuleError(refusals.in_model(fit.name, refusals.not_measured(fit.measured)))
+        for spread in fit.spreads:
+            if sites[self, "dominated", spread.name]:
+                raise RuleError(refusals.in_model(fit.name, refusals.dominated(spread.name)))
         for term in fit.terms:
             if any(0 < sites[self, column] < MIN_SITES for column in term.columns):
                 raise RuleError(refusals.in_model(fit.name, refusals.too_few_sites(term)), may_pass_by_site=True)

@@ -65,7 +65,8 @@ def _submission(ledger: Ledger, analysis: Analysis, terms: Terms) -> Submission:
             raise RuleError(refusals.in_model(fit.name, refusals.objection(fit.objection)))
     columns = {*ledger.columns, *columns_of([*submission.all_required, *submission.all_optional])}
     fitted = [len(columns_of(fit.fitted)) for fit in submission.fits]
-    if len(columns) + max(fitted) > MAX_COLUMNS or sum(fitted) > _MAX_FITTED:
+    spreads = sum(len(fit.spreads) for fit in submission.fits)
+    if len(columns) + max(fitted) > MAX_COLUMNS or sum(fitted) > _MAX_FITTED or spreads > MAX_COLUMNS:
         raise RuleError(refusals.too_many_columns(MAX_COLUMNS))
     return replace(submission, required=(_COHORT, *submission.required))
 

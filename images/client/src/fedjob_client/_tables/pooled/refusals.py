@@ -20,8 +20,8 @@ NOT_COMPUTED: Final = (
     "numbers, and that no term gives huge values"
 )
 LOCAL_RULES: Final = (
-    "project: a site's rules or rows do not allow the analysis, and its log says why; avoid terms that are steep, "
-    "have a pole, give dates or are infinite, such as exp(age) or log(0), and use a model and outcome that sites allow"
+    "project: a site's rules or rows do not allow the analysis, and its log says why; avoid terms that give dates "
+    "or are infinite, such as log(0), and use a model and outcome that sites allow"
 )
 SEPARABLE: Final = "; a model without strata by site needs fewer patients"
 NO_COVER: Final = "; some site has summed these rows in another job or project, so its patients do not count here"
@@ -54,6 +54,19 @@ def small_group(figure: Figure, min_cell: int) -> str:
     problem = f"{figure.name} could set apart fewer than {min_cell} patients"
     circumstances = "alone or with the project's earlier analyses, once a site subtracts its own"
     return f"statistics.minCell: {problem}, {circumstances}; {figure.advice[:MAX_ADVICE]}, {_EXCEPTION}"
+
+
+def small_at_site(figure: Figure, min_cell: int) -> str:
+    """Refuse columns that fail at a site which has no others to count with."""
+    problem = f"{figure.name} could set apart fewer than {min_cell} patients"
+    return f"statistics.minCell: {problem}; {figure.advice[:MAX_ADVICE]}, {_EXCEPTION}"
+
+
+def dominated(name: str) -> str:
+    """Refuse a term whose estimate would show the values of its most extreme patients."""
+    problem = f"{name} could rest on a single patient, or on a few, whose values are far from the others"
+    ways = "use the logarithm or cut() of a skewed column, move a knot or a threshold inwards, use wider groups"
+    return f"statistics.minCell: {problem}; {ways}, {_EXCEPTION}"
 
 
 def too_few_sites(figure: Figure) -> str:

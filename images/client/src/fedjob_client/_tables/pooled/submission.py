@@ -83,6 +83,16 @@ class Figure(NamedTuple):
     """The way on if it fails."""
 
 
+class Spread(NamedTuple):
+    """A computed number within a group of patients, of whom none may have nearly all its variance."""
+
+    name: str
+    """The term that a refusal names."""
+    cell: Column
+    factors: tuple[Part, ...]
+    """The number is the product of their deviations from their medians."""
+
+
 def columns_of(figures: Iterable[Figure]) -> tuple[Column, ...]:
     """Return the columns of some figures, each once."""
     return unique(column for figure in figures for column in figure.columns)
@@ -122,6 +132,11 @@ class Submission:
     """The columns that have to vary at three sites, or one site could read another's sums."""
     measured: Figure | None = None
     """The outcome, if the lists above rely on its having other values than 0 and 1."""
+    spreads: tuple[Spread, ...] = ()
+    has_site_estimates: bool = False
+    """True if the report gives figures of single sites, so that no other site hides an extreme patient."""
+    only_counts: bool = False
+    """True if this is no fit of its own, but has further `fitted` columns of the last one, to be judged apart."""
 
     @property
     def fits(self) -> tuple["Submission", ...]:

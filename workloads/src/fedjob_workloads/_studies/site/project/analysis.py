@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 
 import numpy as np
 from typing_extensions import override
@@ -15,6 +16,7 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.sites import names_sites
+from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import FormulaError, column
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_parameters import StudyParameters
@@ -26,11 +28,12 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
-from fedjob_workloads._studies.site.project import columns, form, lists, parts
+from fedjob_workloads._studies.site.project import columns, counted_pairs, form, language, lists, parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.gaps import Gaps, gaps_of
 from fedjob_workloads._studies.site.project.lists import Listing
+from fedjob_workloads._studies.site.project.spreads import spreads
 from fedjob_workloads._studies.site.project.variables import Variables
 
 
@@ -73,11 +76,12 @@ class StudyAnalysis(Analysis):
         for name, model in self._selections.items():
             for selection in fits_of(model):
                 try:
-                    fit = self._of_fit(selection, ledger, earlier)
+                    fit, *counted = self._of_fit(selection, ledger, earlier)
                 except FormulaError as error:
                     raise RefusedError(in_model(name, f"formula: {error}")) from None
                 optional = tuple(self._named(fit.optional, name)) if selection is model else ()
                 fits.append(replace(fit, name=name, optional=optional))
+                fits += [replace(each, name=name) for each in counted]
                 earlier += columns_of(fit.required)
         main, *further = _on_one_route(fits)
         return replace(main, further=tuple(further))
@@ -91,7 +95,7 @@ class StudyAnalysis(Analysis):
             if figure.name in of_survey:
                 yield figure
 
-    def _of_fit(self, selection: Selection, ledger: Ledger, earlier: Sequence[Column]) -> Submission:
+    def _of_fit(self, selection: Selection, ledger: Ledger, earlier: Sequence[Column]) -> list[Submission]:
         outcome = selection.formula.outcome
         model = selection.parameters.model
         two_valued = frozenset(key for key, is_two_valued in ledger.is_two_valued.items() if is_two_valued)
@@ -107,7 +111,7 @@ class StudyAnalysis(Analysis):
         required = _figures(study, lists.REQUIRED)
         measured = Figure("the outcome", study.within([parts.value(outcome)]), 'state model="logistic"')
         objections = self._objections(study, earlier, required, is_pooled=by_site_advice is None)
-        return Submission(
+        fit = Submission(
             is_pooled=by_site_advice is None,
             omits_sites=omitting_sites(selection.parameters) is not None,
             by_site_advice=by_site_advice or "",
@@ -121,7 +125,10 @@ class StudyAnalysis(Analysis):
             informs_fit=self._informs_fit(study),
             terms=_figures(alone, [columns.model_columns, columns.stratified_columns]),
             measured=measured if seems_linear else None,
+            spreads=tuple(islice(spreads(alone), MAX_COLUMNS + 1)),
+            has_site_estimates=_has_site_estimates(selection),
         )
+        return [fit, *_counted(fit, alone)]
 
     def _has_events(self, selection: Selection, variables: Variables) -> bool:
         """Return whether the outcome is sure to give a logistic model."""
@@ -135,11 +142,11 @@ class StudyAnalysis(Analysis):
     def _objections(
         self, study: CodedStudy, earlier: Sequence[Column], required: Iterable[Figure], *, is_pooled: bool
     ) -> Iterator[str]:
+        yield from language.objections(study.selection, self._declared)
         if is_pooled:  # otherwise each site refuses the values that are rare there
             yield from form.guesses(study.selection, self._declared)
         if not study.is_linear:
             yield from form.steered_weights(study.selection)
-        yield from form.computed_counts(study.selection)
         yield from form.unlisted_groups(study.selection)
         described = map(parts.value, study.selection.computed_descriptions)
         yield from form.surplus_curves(earlier, [*columns_of(required), *described])
@@ -155,6 +162,26 @@ class StudyAnalysis(Analysis):
         else:
             values = self._rows.matrix(study.variables.columns(outcome), is_analysed)
         return bool(np.any(values != values[:1]))
+
+
+def _counted(fit: Submission, study: CodedStudy) -> Iterator[Submission]:
+    """Yield the groups that a fit counts. Those of different rows are judged apart, since no total compares them."""
+    in_analysed_rows = _figures(study, [counted_pairs.in_analysed_rows])
+    for figures in (in_analysed_rows, *counted_pairs.beyond_subset(study)):
+        if figures:
+            yield Submission(
+                is_pooled=fit.is_pooled,
+                omits_sites=fit.omits_sites,
+                by_site_advice=fit.by_site_advice,
+                analysed=fit.analysed,
+                fitted=tuple(figures),
+                only_counts=True,
+            )
+
+
+def _has_site_estimates(selection: Selection) -> bool:
+    differs_by_site = any(len(term) > len(distinct(term)) > 0 for term in selection.formula.terms)
+    return differs_by_site or selection.parameters.site_estimates or names_sites(selection.parameters.subset)
 
 
 def _on_one_route(fits: Sequence[Submission]) -> list[Submission]:

@@ -126,6 +126,8 @@ def ingredients(study: CodedStudy) -> Iterator[Figure]:
                 columns += crossed(variables.groupings(node))
             if node.is_call("ns"):
                 columns += [flag for knot in parts.hidden_conditions(node) for flag in parts.level_flags(knot)]
+        if variable in described:  # its square multiplies the summands with each other
+            columns += crossed(variables.groupings(variable))
         yield study.figure([variable], columns)
 
 

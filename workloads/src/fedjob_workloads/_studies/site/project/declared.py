@@ -4,7 +4,7 @@ Columns and levels go by their *keys*, which are normalised spellings.
 """
 
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._formula.functions import Levels
+from fedjob_protocol._formula.functions import Levels, unwrapped
 from fedjob_protocol._tables.keys import is_number, name_key, short_answers, value_key
 from fedjob_protocol._tables.summary import Kind
 
@@ -17,6 +17,8 @@ class Declared:
         self.complete = frozenset(map(name_key, project.complete))
         self.kinds = {name_key(column.name): column.kind for column in project.declared}
         self.spellings = {name_key(column.name): column.categories or () for column in project.declared}
+        self.named = frozenset(unwrapped(each).key for each in project.definitions)
+        """The expressions that the stewards have read."""
         self.levels: dict[str, Levels] = {}
         self.with_letters: set[str] = set()
         """The columns that have letters such as Y and N, which are read as 1 and 0."""

@@ -11,7 +11,7 @@ from typing import Final
 from fedjob_client._tables.pooled.ledger import Column
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.functions import operands, source_column, unwrapped
+from fedjob_protocol._formula.functions import operands, source_column
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_effects import joint_variables
@@ -124,21 +124,6 @@ def unlisted_groups(selection: Selection) -> Iterator[str]:
         yield f"{problem}; validate the study's own fit"
     if joint := joint_variables(selection):
         yield changed_treatment(joint)
-
-
-def computed_counts(selection: Selection) -> Iterator[str]:
-    """Object to a Poisson outcome such as ``I(weight - 41.3)``, since the study tells whether any row's is negative."""
-    outcome = selection.formula.outcome
-    if selection.parameters.model in _COUNT_MODELS and not _is_count(outcome):
-        problem = f"the check that {short_names([outcome.text])} has only counts could show a patient's value"
-        yield f"{problem}; use a column, a condition or a sum of these as the outcome"
-
-
-def _is_count(node: Node) -> bool:
-    node = unwrapped(node)
-    if node.is_call("+", "as.numeric"):
-        return all(map(_is_count, operands(node)))
-    return node.kind == "Column" or node.is_call(*parts.WITH_LEVELS)
 
 
 def surplus_curves(earlier: Iterable[Column], new: Iterable[Column]) -> Iterator[str]:
