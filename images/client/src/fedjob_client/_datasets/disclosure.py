@@ -26,8 +26,8 @@ class Disclosure(Message):
     allow_similar_rows: bool = False
     """With ``strict``: take part although a job's rows differ from an earlier job's by fewer than `min_cell`."""
     allow_overlap_with: tuple[str, ...] = Field(default=(), exclude_if=lambda projects: not projects)
-    """Projects whose rows, or nearly those, may also serve jobs outside them. That can show patients of a project's
-    other sites, so list one only after all of them have agreed."""
+    """Projects whose patients and columns may also serve jobs outside them, earlier or later. That can show patients
+    of a project's other sites, so list one only after all of them have agreed. Their stewards are told."""
     allow_event_times: bool = False
     """Send sums by the exact time of each event, which can show single patients. Otherwise, a Cox model needs
     ``strata(.site)`` or ``timeGrid``."""

@@ -15,9 +15,10 @@ from fedjob_client._datasets.csv_table import _rows
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, offer_of
 from fedjob_client._datasets.reading.options import FileFormat
-from fedjob_client._policy.job_policy import demands_secure_sums
+from fedjob_client._policy.job_policy import demands_secure_sums, mandate_of
 from fedjob_client._policy.offers import CSV
 from fedjob_client._policy.policy import Allowance, SitePolicy
+from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._policy.records import record_demand
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.strict.examples import check_examples
@@ -60,7 +61,14 @@ def guard_rows(
         return
     history = None
     if folder is not None:
-        history = make_history(folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial)
+        history = make_history(
+            folder=folder,
+            job=config.job_name,
+            terms=offer.strict,
+            limits=limits,
+            is_trial=is_trial,
+            continues_jobs=_has_sent_plain_sums(site),
+        )
     if (examples := examples_of(trainer)) is not None:  # images or texts
         if history:
             history.use(_as_whole_file(examples), used_rows(examples.site, columns=(), min_cell=limits.min_cell))
@@ -78,6 +86,12 @@ def guard_rows(
         if history:
             file, row_sets = _used_examples(context.data, offer, split)
             history.use(file, row_sets)
+
+
+def _has_sent_plain_sums(site: SitePolicy) -> bool:
+    """Return whether the job belongs to a project of two sites that has begun."""
+    mandate = mandate_of(site)
+    return bool(mandate and mandate.project and ProjectHistory(mandate.project.folder).read().has_plain_sums)
 
 
 def _as_whole_file(trainer: ExampleTrainer) -> WholeFile:

@@ -7,7 +7,6 @@ import numpy as np
 import pandas as pd
 
 from fedjob_client._cohort import changes
-from fedjob_client._datasets.cohort_state import read_state
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate, ProjectMandate
 from fedjob_client._policy.policy import SecureRule
 from fedjob_client._policy.policy_file import read_site
@@ -67,6 +66,10 @@ class Sites:
             self.set_limits(site)
         self.rule = SecureRule(parties={site: site_identity(folder / site).public for site in SITES})
 
+    def allow_overlap(self, *projects):
+        for site in SITES:
+            self.set_limits(site, allowOverlapWith=projects)
+
     def set_limits(self, site, table=(), **statistics):
         offer = {name: {"categories": CATEGORIES.get(name)} for name in (*COLUMNS, "hdl", "ldl")}
         data = {"patients": {"name": "table", "path": "patients.csv", "offer": offer, **dict(table)}}
@@ -85,9 +88,9 @@ class Sites:
     def history(self, site):
         return ProjectHistory(self.projects(site) / "risk")
 
-    async def job(self, formula, *, project="risk", sites=SITES, exception=(), **parameters):
+    async def job(self, formula, *, project="risk", sites=SITES, exception=(), terms=(), **parameters):
         """Start the members of a study, or of trees if there is no formula; without a project, of an ordinary job."""
-        document = _document(project or "none", sites)
+        document = _document(project or "none", sites, **dict(terms))
         asked = _study({"formula": formula, "model": "linear", **parameters}) if formula else _trees()
         scope = _scope(document, f"job-{len(self.jobs)}", asked)
         scope = scope.model_copy(update={"config": scope.config.model_copy(update={"project": project})})
@@ -110,7 +113,7 @@ class Sites:
     def _approved(self, site, document, is_exception):
         folder = self.projects(site) / document.name
         folder.mkdir(parents=True, exist_ok=True)
-        state = read_state(folder) or changes.freeze(self.policies[site], document, folder, self.folder / site)
+        state = changes.freeze(self.policies[site], document, folder, self.folder / site)
         return ProjectMandate(
             document=document, researcher="ada", folder=folder, cohort=state.version, is_exception=is_exception
         )
@@ -118,21 +121,22 @@ class Sites:
     def _member(self, site, scope, project):
         (folder := self.folder / site / scope.config.job_uid).mkdir()
         rule = self.rule if scope.config.privacy else None
-        columns = COLUMNS if project else None
+        columns = project.document.columns if project else None
         mandate = Mandate(site=site, analysis=scope, folder=folder, rule=rule, columns=columns, project=project)
         (file := folder / "mandate.json").write_text(mandate.model_dump_json(by_alias=True))
         settings = Settings(site=self.policies[site], server_urls=("http://127.0.0.1:1",), state_dir=self.folder / site)
         return Member(with_mandate(settings, {MANDATE_VARIABLE: str(file)}), self.session)
 
 
-def _document(name, sites):
+def _document(name, sites, columns=COLUMNS, **terms):
     declared = [
         {"name": column, "kind": "Category" if column in CATEGORIES else "Number", "categories": CATEGORIES.get(column)}
-        for column in COLUMNS
+        for column in columns
     ]
     proposal = {"name": name, "purpose": "Risks", "researchers": ["ada"], "data": "patients", "until": "2999-01-01"}
     proposal["workloads"] = ["studies", "trees"]
-    return Project(**proposal, columns=COLUMNS, sites=sites, hub=KEY, revision=1, keys={"ada": KEY}, declared=declared)
+    proposal |= terms
+    return Project(**proposal, columns=columns, sites=sites, hub=KEY, revision=1, keys={"ada": KEY}, declared=declared)
 
 
 def _trees():
@@ -141,7 +145,8 @@ def _trees():
 
 
 def _study(study):
-    columns = [{"name": name, "categories": CATEGORIES.get(name)} for name in COLUMNS if name in str(study)]
+    named = [name for name in (*COLUMNS, "hdl", "ldl") if name in str(study)]
+    columns = [{"name": name, "categories": CATEGORIES.get(name)} for name in named]
     return {"model": {"name": "none"}, "strategy": {"name": "Study", "parameters": study}, "columns": columns}
 
 

@@ -13,7 +13,8 @@ The *survey* pools the sites' summaries of their columns before round 1, and its
 *frame* has the rows that the study analyses, and the *offer* is what the site's policy allows for this table.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 
 from typing_extensions import override
 
@@ -23,6 +24,7 @@ from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.small_groups import small_groups
 from fedjob_client._tables.strict.row_sets import RowSet
+from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._tables.preparation import Preparation
@@ -60,6 +62,13 @@ class StudyGuard(TableGuard):
         self._check_declared(preparation)  # refuses a column that privacy.columns does not list
         if self.source.strict_rules:
             self.source.strict_rules.check_levels(self.source.site.frames.values(), preparation)
+
+    @override
+    def row_sets(self, input_keys: Iterable[str]) -> tuple[WholeFile, list[RowSet]]:
+        """Count a subset's columns as summed, since the number of its rows tells of them."""
+        file, sets = super().row_sets(input_keys)
+        read = (frame.selection.read for frame in self.source.site.frames.values())
+        return replace(file, summed=file.summed.union(*read)), sets
 
     @override
     def _used_rows(self, columns: Sequence[Column]) -> list[RowSet]:

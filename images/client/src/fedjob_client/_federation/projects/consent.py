@@ -146,8 +146,9 @@ def _rules(project: Project, limits: Disclosure, left_out: Sequence[str]) -> Ite
         yield "An analysis that shows your site's own sums has to meet your limits with your patients alone."
         yield (
             "Your patients help to hide those of the other sites. So after the first analysis, your site refuses other "
-            "jobs and projects on the same rows and columns, also after the end. If all the project's sites agree, "
-            "you can lift that with statistics.allowOverlapWith in your policy."
+            "jobs and projects that share patients and columns with this one, also after the end. If such a job came "
+            "first, it refuses the project's analyses. If all the project's sites agree, you can lift both with "
+            "statistics.allowOverlapWith in your policy."
         )
         if left_out:
             yield f"The totals leave out {', '.join(left_out)}. Your approval allows that for this project only."

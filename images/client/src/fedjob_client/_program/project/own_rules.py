@@ -16,7 +16,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.mandate import ProjectMandate
 from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.statistics import usable
-from fedjob_client._tables.strict.history import CoverError, ProjectUse, RowHistory, SimilarRowsError
+from fedjob_client._tables.strict.history import EarlierJobError, OverlapError, ProjectUse, RowHistory, SimilarRowsError
 from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import ClientError, RefusedError
@@ -26,9 +26,15 @@ from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Answer
 
-_COVERED: Final = (
-    "at some site, these rows hide patients in the totals of another project, whom a subtraction would show; run the "
-    "analysis in that project, or ask its sites to agree, and to list it in statistics.allowOverlapWith"
+_OVERLAP: Final = (
+    "at some site, this project shares patients and columns with another project, and the results of the two could be "
+    "subtracted to show single patients; run the analysis in that project, or ask its sites to agree, and to list it "
+    "in statistics.allowOverlapWith"
+)
+_EARLIER_JOB: Final = (
+    "at some site, an earlier job has summed some of this project's patients and columns, and the results of the two "
+    "could be subtracted to show single patients; propose a project with other patients or columns, or ask the sites "
+    "to agree, and to list this project in statistics.allowOverlapWith"
 )
 _SIMILAR: Final = (
     "at some site, the rows of this analysis or a group of them differ from those of an earlier job by a few "
@@ -51,7 +57,7 @@ class OtherJobs(Answer):
     @property
     def flags(self) -> dict[str, bool]:
         """Each possible objection, and whether this site raises it."""
-        return {text: text == self.objection for text in (_COVERED, _SIMILAR, _HELD_OUT)}
+        return {text: text == self.objection for text in (_OVERLAP, _EARLIER_JOB, _SIMILAR, _HELD_OUT)}
 
 
 class OwnRules:
@@ -92,8 +98,10 @@ class OwnRules:
         history = self._history(guard, gives_cover=False, is_trial=True)
         try:
             history.use(file, sets)
-        except CoverError:
-            return OtherJobs(is_exposed=True, objection=_COVERED)
+        except OverlapError:
+            return OtherJobs(is_exposed=True, objection=_OVERLAP)
+        except EarlierJobError:
+            return OtherJobs(is_exposed=True, objection=_EARLIER_JOB)
         except SimilarRowsError:
             return OtherJobs(is_exposed=True, objection=_SIMILAR)
         whole_cohort = RowSet(ANALYSED, np.arange(file.rows))

@@ -10,10 +10,11 @@ and set; in memory, that is a `Usage`. A job has several entries, with tokens fr
 its rows are still recognised after a new export has changed one column.
 
 A project of three or more sites judges its own analyses by their pooled numbers of patients. They are in
-``project_jobs``, and are compared with all jobs outside that project. Here even equal sets are a danger. A site *gives
-cover* if its patients hide the few of another site in a total, and its sums in another job could be subtracted from
-that total. So a site whose rows are *exposed* by an earlier job gives no cover, and one that has given cover refuses
-such a job. ``summed`` has the columns of the entries in ``jobs``; older ones are taken to have summed all.
+``project_jobs``. Nothing else may share patients and columns with such a project, whichever comes first, unless the
+policy allows that overlap. A project that has begun to share them goes on; then even equal sets are a danger. A site
+*gives cover* if its patients hide the few of another site in a total, and its sums in another job could be subtracted
+from that total. So a site whose rows are *exposed* by an earlier job gives no cover, and one that has given cover
+refuses such a job. ``summed`` has the columns of the entries in ``jobs``; older ones are taken to have summed all.
 """
 
 import hashlib
@@ -21,6 +22,7 @@ import json
 import logging
 import secrets
 import sqlite3
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -34,6 +36,7 @@ import numpy as np
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import StrictTerms
 from fedjob_client._tables.strict.row_sets import (
+    ANALYSED,
     PATIENT,
     RowSet,
     Usage,
@@ -44,6 +47,7 @@ from fedjob_client._tables.strict.row_sets import (
     row_digests,
     usage_of,
 )
+from fedjob_client._tables.strict.shared_patients import EarlierUse, PresentFile, UsedRows
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
@@ -76,6 +80,19 @@ _JOBS: Final = """
     FROM project_jobs JOIN files ON file = files.digest WHERE project IS NOT :skipped_project
 """
 
+_ENTRIES: Final = """
+    SELECT name, data, jobs.digest, file, columns, kinds, members, NULL FROM jobs JOIN files ON file = files.digest
+    WHERE :with_jobs
+    UNION ALL
+    SELECT NULL, data, NULL, file, columns, NULL, NULL, use FROM project_jobs JOIN files ON file = files.digest
+    GROUP BY data, file, use
+"""
+_OVERLAP: Final = (
+    "statistics.allowOverlapWith: the job shares patients and columns with a project, and the results of the two could "
+    "be subtracted to show single patients; run the analysis in that project, or, once all its sites agree, write "
+    "`statistics: {allowOverlapWith: [PROJECT]}` in the site's policy"
+)
+
 _log = logging.getLogger(__name__)
 
 
@@ -83,8 +100,12 @@ class SimilarRowsError(RefusedError):
     """A set of a job's rows differs from an earlier one by a few patients."""
 
 
-class CoverError(RefusedError):
-    """A job would expose rows with which this site has given cover in a project."""
+class OverlapError(RefusedError):
+    """A job shares patients and columns with a project that it does not belong to."""
+
+
+class EarlierJobError(RefusedError):
+    """A project shares patients and columns with an ordinary job that has come first."""
 
 
 class ProjectUse(Answer):
@@ -98,6 +119,15 @@ class ProjectUse(Answer):
     gives_cover: bool = False
     is_in_ledger: bool = True
     """False if the project's rules do not know its rows. They are then compared here with its other analyses."""
+
+
+class _User(NamedTuple):
+    """An earlier job, or a project with the columns that it had at some time."""
+
+    name: str
+    data: str
+    project: ProjectUse | None
+    columns: tuple[str, ...]
 
 
 class _Overlap(NamedTuple):
@@ -124,12 +154,15 @@ class RowHistory:
     is_trial: bool = False
     """True to compare only, and store nothing."""
     project: ProjectUse | None = None
+    continues_jobs: bool = False
+    """True in a project of two sites that has sent sums. Its analyses are stored like ordinary jobs."""
 
     def use(self, file: WholeFile, sets: Sequence[RowSet]) -> None:
         """Store a job's sets durably. Raise `RefusedError` if an earlier job forbids one of them, or storing fails."""
         if self.is_trial and not (self.folder / FILE).exists():
             return
         with self._transaction() as database:
+            self._check_shared_patients(database, file, sets)
             models = _describers(database, file, sets)
             overlaps = {model: list(self._overlaps(database, file, usage_by)) for model, usage_by in models.items()}
             # An exception can waive similar rows but not a cover, so a refusal names the cover first.
@@ -153,6 +186,52 @@ class RowHistory:
             _log.info("the job %s has summed these rows, so they hide no patient of another site", exposing[0].job)
         return bool(exposing)
 
+    def _check_shared_patients(self, database: sqlite3.Connection, file: WholeFile, sets: Sequence[RowSet]) -> None:
+        """Refuse a new overlap between a project and anything else."""
+        own = self.project
+        uses = _earlier_uses(database, with_jobs=own is not None or self.continues_jobs)
+        present = self._present(database, file)
+        is_used = np.full(file.rows, own is not None)  # a project counts all rows of its cohort
+        for row_set in sets:
+            is_used[row_set.rows] = True
+        own_uses = [use for user, use in uses.items() if self._is_own(user)]
+
+        for user, use in uses.items():
+            protected = user.project or own
+            if protected is None or self._is_own(user) or self._is_released(protected):
+                continue
+            if not (present.shared_rows(use, own.columns if own else file.summed) & is_used).any():
+                continue
+            if any(_had_overlap(present, before, use) for before in own_uses):
+                _log.warning("the project goes on, although it shares patients and columns with %s", user.name)
+                continue
+            # The other may be that of another server, so only the site learns its name.
+            remedy = f"name {protected.name} in statistics.allowOverlapWith once all its sites agree"
+            _log.warning("the job shares patients and columns with %s; to allow that, %s", user.name, remedy)
+            if user.project:
+                raise OverlapError(_OVERLAP)
+            raise EarlierJobError("project: another job has summed its patients and columns; ask the site's steward")
+
+    def _present(self, database: sqlite3.Connection, file: WholeFile) -> PresentFile:
+        digests_by = _hasher(database, file)
+        return PresentFile(file=file, data=self.terms.data, digests_by=digests_by, min_cell=self.limits.min_cell)
+
+    def _projects_apart(self, database: sqlite3.Connection, file: WholeFile) -> set[str]:
+        """Return the keys of the projects with other patients. Two cohorts of about one size would pass for similar."""
+        if self.project is None:
+            return set()
+        present = self._present(database, file)
+        is_apart: dict[str, bool] = defaultdict(lambda: True)
+        for user, use in _earlier_uses(database, with_jobs=False).items():
+            if user.project and not self._is_own(user):
+                is_apart[user.project.key] &= present.has_other_patients(use, self.project.columns)
+        return {key for key in is_apart if is_apart[key]}
+
+    def _is_own(self, user: _User) -> bool:
+        if self.project is None:
+            return self.continues_jobs and user.project is None
+        return user.project is not None and user.project.key == self.project.key
+
     def _overlaps(
         self, database: sqlite3.Connection, file: WholeFile, usage_by: Callable[[str], Usage]
     ) -> Iterator[_Overlap]:
@@ -160,6 +239,7 @@ class RowHistory:
         own = self.project
         min_cell = self.limits.min_cell
         skipped_project = own.key if own and own.is_in_ledger else None
+        projects_apart = self._projects_apart(database, file)
         with closing(database.execute(_JOBS, {"skipped_project": skipped_project})) as entries:
             for job_name, accepted_at, data_name, digest, columns_json, tokens, kinds, members, use in entries:
                 concerns_project = own is not None or use is not None
@@ -168,6 +248,8 @@ class RowHistory:
                 if _digest(data_name, columns_json, tokens, kinds, members, use) != digest:
                     raise sqlite3.DatabaseError("an entry is damaged")
                 project = ProjectUse.model_validate_json(use) if use else None
+                if project and project.key in projects_apart:
+                    continue
                 is_same_project = own is not None and project is not None and project.key == own.key
                 keys = json.loads(columns_json)
                 is_by_patient = PATIENT in keys
@@ -196,11 +278,7 @@ class RowHistory:
         if project and project.gives_cover and not self._is_released(project):
             # The project may be that of another server, so only the site learns its name.
             _log.warning("the rows hide patients of other sites in the project %s", project.name)
-            raise CoverError(
-                "statistics.allowOverlapWith: in a project, these rows hide patients of other sites, whom a "
-                "subtraction would show; run the analysis in that project, or, once all its sites agree, write "
-                "`statistics: {allowOverlapWith: [PROJECT]}` in the site's policy"
-            )
+            raise OverlapError(_OVERLAP)
 
     def _check_similarity(self, overlap: _Overlap, unit: str, model: str) -> None:
         is_same_project = self.project and overlap.project and self.project.key == overlap.project.key
@@ -279,20 +357,57 @@ def _create_or_check_tables(database: sqlite3.Connection) -> None:
         database.execute(f"CREATE TABLE IF NOT EXISTS {table}")
 
 
+def _earlier_uses(database: sqlite3.Connection, *, with_jobs: bool) -> dict[_User, EarlierUse]:
+    """Return what the projects, and perhaps the ordinary jobs, have summed."""
+
+    @cache
+    def tokens_of(file: str) -> bytes:
+        ((tokens,),) = database.execute("SELECT tokens FROM files WHERE digest = ?", (file,))
+        return bytes(tokens)
+
+    found: dict[_User, list[UsedRows]] = defaultdict(list)
+    entries = database.execute(_ENTRIES, {"with_jobs": with_jobs}).fetchall()
+    for name, data, digest, file, keys_json, kinds, members, use in entries:
+        keys = json.loads(keys_json)
+        if use:
+            project = ProjectUse.model_validate_json(use)
+            identity = ProjectUse(key=project.key, name=project.name, columns=project.columns)
+            user = _User(f"the project {project.name}", data, identity, project.columns)
+            tokens = np.frombuffer(tokens_of(file), dtype="<u8")
+            usage = Usage(tokens=tokens, kinds=[ANALYSED], members=np.ones((1, len(tokens)), dtype=bool))
+        else:
+            user = _User(f"the job {name}", data, None, tuple(_summed_by(database, digest)))
+            usage = _decoded(tokens_of(file), kinds, members, has_patients=PATIENT in keys)
+        found[user].append(UsedRows(keys, usage))
+    return {
+        user: EarlierUse(data=user.data, columns=user.columns, descriptions=rows, is_project=user.project is not None)
+        for user, rows in found.items()
+    }
+
+
+def _had_overlap(present: PresentFile, own: EarlierUse, other: EarlierUse) -> bool:
+    """Return whether two earlier uses have shared a patient of the present file, and a column."""
+    return bool((present.shared_rows(own, own.columns) & present.shared_rows(other, own.columns)).any())
+
+
+def _hasher(database: sqlite3.Connection, file: WholeFile) -> Callable[[Sequence[str]], Array]:
+    """Return a function that hashes each row of a file by a list of columns."""
+    ((secret,),) = database.execute("SELECT key FROM secret")
+    digests_by = cache(lambda columns: row_digests(file, columns, secret))
+    return lambda columns: digests_by(tuple(columns))
+
+
 def _describers(
     database: sqlite3.Connection, file: WholeFile, sets: Sequence[RowSet]
 ) -> dict[str, Callable[[str], Usage]]:
     """Return for each model a function that describes its sets by the tokens that a list of columns, in JSON, gives."""
-    ((secret,),) = database.execute("SELECT key FROM secret")
-
-    @cache
-    def digests_by(columns_json: str) -> Array:
-        return row_digests(file, json.loads(columns_json), secret)
+    digests_by = _hasher(database, file)
 
     @cache
     def usage_by(model: str, columns_json: str) -> Usage:
         own_sets = [row_set for row_set in sets if row_set.model == model]
-        return usage_of(digests_by(columns_json), own_sets, has_patients=PATIENT in json.loads(columns_json))
+        columns = json.loads(columns_json)
+        return usage_of(digests_by(columns), own_sets, has_patients=PATIENT in columns)
 
     return {row_set.model: partial(usage_by, row_set.model) for row_set in sets}
 

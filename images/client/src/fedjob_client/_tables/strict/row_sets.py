@@ -8,6 +8,7 @@ identified by a *token*, a keyed hash of its content. This module does no I/O.
 import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -78,11 +79,19 @@ def recognising_columns(file: WholeFile, terms: StrictTerms) -> list[list[str]]:
         distinct_rows = len(np.unique(_mixed(file, summed)))
         if distinct_rows >= TELLING_SHARE * file.rows:
             lists.append(summed)
+    lists += _list_of_source(file, lists)
     if has_repeats(file.patients):
         lists += [[PATIENT, *columns] for columns in lists]
     if file.patients is not None:
         lists.append([PATIENT])
     return lists
+
+
+def _list_of_source(file: WholeFile, lists: Sequence[list[str]]) -> list[list[str]]:
+    """For a cohort without ids, return its source's list. Another cohort knows that too, whatever columns it has."""
+    if file.patients is not None:
+        return []
+    return [list(columns) for columns in islice(file.mixed, 1) if list(columns) not in lists]
 
 
 def has_similar_columns(file: WholeFile, columns: Sequence[str]) -> bool:
