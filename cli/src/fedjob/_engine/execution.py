@@ -23,6 +23,7 @@ from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed, with_certificate
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
+from fedjob._engine.working_folders import with_own_folders, working_folders
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import MODULES_FOLDER
 from fedjob._local.downloads import fetch_missing
@@ -114,7 +115,7 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
         if plan.resume:
             warn_of_changes(resumed(wanted, folder), wanted)
         else:
-            created(wanted, folder, plan.home, plan.code.folder)
+            created(with_own_folders(wanted), folder, plan.home, plan.code.folder)
     return wanted, code_path
 
 
@@ -132,15 +133,18 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
             inform(f"clients join with: {join_command(wanted, public_url(listening, plan.environment))}")
             for line in algorithm_hints(wanted):
                 inform(line)
-        settings = LocalSettings(
-            folder=folder.path.resolve(),
-            trainer_path=str(plan.home),
-            code_path=code_path,
-            forks=runner.forks,
-            listening=listening,
-            environment=_environment(plan),
-        )
-        job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs, link=plan.link))
+        shared_files: list[str] = []
+        with working_folders(folder, plan.home, shared_files) as variables:
+            settings = LocalSettings(
+                folder=folder.path.resolve(),
+                trainer_path=str(plan.home),
+                code_path=code_path,
+                forks=runner.forks,
+                listening=listening,
+                environment={**_environment(plan), **variables},
+            )
+            job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs, link=plan.link))
+        caution(shared_files)
         caution(omitted_parts)  # again, so that they stand beside the result
         return job
 

@@ -9,7 +9,7 @@ The *wanted* job is the one that the app asks for in a stage, as opposed to the 
 
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
@@ -21,6 +21,7 @@ from fedjob._engine.plan import Plan
 from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed
 from fedjob._engine.runner import Runner
+from fedjob._engine.working_folders import working_folders
 from fedjob._errors import FedjobError, ManifestError, ProgramError, UsageError, file_errors
 from fedjob._flower.director import CHANGED, Director, replay
 from fedjob._flower.overrides import clients_in, overridden, replacing_server
@@ -206,13 +207,14 @@ class _AppRun:
             listening=listening,
             environment={**self._plan.environment, "FEDJOB_FLOWER_DIR": str(self._shared)},
         )
-        with listening or ExitStack():
-            train = partial(director.execute, settings)
+        shared_files: list[str] = []
+        with listening or ExitStack(), working_folders(folder, self._home, shared_files) as variables:
+            train = partial(director.execute, replace(settings, environment={**settings.environment, **variables}))
             suffix = f"-stage-{stage}" if stage > 1 else ""
             job = supervise(folder, self._plan, self._runner, train, suffix=suffix)
         failures = director.failures
         counted = [f"the strategy went on without {len(failures)} of its replies"] if failures else []
-        caution([*request["warnings"], *counted, *failures[:MAX_WARNINGS]])
+        caution([*request["warnings"], *shared_files, *counted, *failures[:MAX_WARNINGS]])
         return job
 
     def _job(self, spec: Request, overrides: tuple[str, ...]) -> FederatedJob:

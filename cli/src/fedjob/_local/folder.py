@@ -29,6 +29,7 @@ from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.job_folder import MANIFEST_FILE, FolderError, check_format
+from fedjob_protocol._user_code.workspace import workspaces_of
 from fedjob_protocol.aggregator_api import (
     FAILURE_LOG_NAME,
     ROUND_LOG_NAME,
@@ -51,7 +52,7 @@ LOCK_SECONDS = 0.2
 LOOK_SECONDS = 0.02
 """Timeout of the lock when it is taken only to see whether a job runs."""
 _RUN_FILES = re.compile(
-    r"job\.json(\.new)?|run-options\.json|lock|logs|run|clients|fedjob-code|sent-code|aggregator(-\d+)?"
+    r"job\.json(\.new)?|run-options\.json|lock|logs|run|clients|client-files|fedjob-code|sent-code|aggregator(-\d+)?"
 )
 """Names of the files and folders of a run."""
 Line = TypeVar("Line", bound=BaseModel)
@@ -197,6 +198,7 @@ class RunFolder:
         """
         self.check_deletable()
         paths = [path for path in self.path.iterdir() if _RUN_FILES.fullmatch(path.name)]
+        paths += workspaces_of(self.path)  # of a run that was killed
         is_flower_run = any(self.path.glob("flower/stage-[0-9]*"))
         if is_flower_run:  # a Flower app may run several jobs, called stages
             paths.append(self.path / "flower")

@@ -25,6 +25,7 @@ from fedjob_client._federation import commands as agent_commands
 from fedjob_client._federation.approval import commands as approval_commands
 from fedjob_client._federation.offer import commands as offer_commands
 from fedjob_client._federation.options import named_path
+from fedjob_client._files.folders import enter_workspace
 from fedjob_client._help import WITHOUT_COMMAND, group_by_task
 from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
@@ -346,6 +347,7 @@ def _run(settings: Settings) -> NoReturn:
         else:
             set_identity(os.environ, settings.config)
             config = with_code(settings.config, os.environ)
+            enter_workspace(config, settings.state_dir)
             _silence_statistics(config)
             hide_pandas(config)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)

@@ -113,7 +113,7 @@ class _ImportWatcher:
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name not in self._names:
             return None
-        others = (finder for finder in sys.meta_path if not isinstance(finder, _ImportWatcher))
+        others = sys.meta_path[sys.meta_path.index(self) + 1 :]  # with further watchers of the same library
         specs = (finder.find_spec(name, path, target) for finder in others)
         spec = next(filter(None, specs), None)
         if spec is not None and spec.loader is not None:

@@ -13,6 +13,8 @@ from typing import Final
 
 from pathspec import GitIgnoreSpec
 
+from fedjob_protocol._user_code.outputs import read_outputs
+
 SETTINGS: Final = frozenset({".cfg", ".ini", ".j2", ".jinja", ".json", ".toml", ".txt", ".yaml", ".yml"})
 """Suffixes of configuration files, which may be sent with the code."""
 MAX_SETTINGS_BYTES: Final = 64 << 10
@@ -80,6 +82,7 @@ class Exclusions:
     def __init__(self, folder: Path, data: Iterable[Path]) -> None:
         self._folder = folder
         self._data = set(data) - {folder, *folder.parents}  # a data path of "." must not turn every file into data
+        self._outputs = read_outputs(folder)
         self._patterns: dict[Path, GitIgnoreSpec] = {}
         self._git_root = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
         if self._is_ignored(folder):  # then it is no part of that repository
@@ -101,6 +104,8 @@ class Exclusions:
         if any(map(_is_environment, steps)):
             return Why.ENVIRONMENT
         if not is_code and any(step.name in {"runs", "mlruns", "wandb"} for step in steps):
+            return Why.RUNS
+        if path in self._outputs:  # it may hold one client's data
             return Why.RUNS
         if self._is_ignored(path):
             return Why.IGNORED

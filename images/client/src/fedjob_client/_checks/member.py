@@ -14,6 +14,7 @@ from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._checks.spending import Plan, read_plan, spending
 from fedjob_client._checks.survey_lines import summary_lines
 from fedjob_client._datasets.downloads import local_data
+from fedjob_client._files.folders import trial_folder
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.records import record_demand
@@ -58,6 +59,13 @@ def site_values(
     site: SitePolicy, config: ClientConfig, manifest: Path | Plan | None, state: Callable[[], Path]
 ) -> list[str]:
     """Try a permitted job, and return the part of `disclosures` that needs the site's files; raise `ClientError`."""
+    with trial_folder(config):
+        return _tried(site, config, manifest, state)
+
+
+def _tried(
+    site: SitePolicy, config: ClientConfig, manifest: Path | Plan | None, state: Callable[[], Path]
+) -> list[str]:
     workload = trainer_part_of(config)
     # A workload may replace this check with its own, before or after the job is loaded.
     if (lines := workload.check_unloaded(site, config, state)) is not None:

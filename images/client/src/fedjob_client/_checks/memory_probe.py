@@ -17,6 +17,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+from fedjob_client._files.folders import trial_folder
 from fedjob_client.settings import Settings, prepare_environment
 from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need, NeedQuestion
 from fedjob_protocol._runtime.gpus import gpus_variable
@@ -126,7 +127,7 @@ def main() -> None:
     prepare_environment(os.environ)
     question = NeedQuestion.model_validate_json(sys.stdin.read())
     os.environ.update(gpus_variable(question.gpus))
-    with redirect_stdout(sys.stderr):
+    with redirect_stdout(sys.stderr), trial_folder(question.config):
         need = measure(question)
     sys.stdout.write(f"\n{need.model_dump_json(by_alias=True)}\n")  # a trainer's own output may lack its last newline
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from unittest.mock import patch
 
 from fedjob_client._checks.leaks import Order, Outcome
+from fedjob_client._files.folders import trial_folder
 from fedjob_client.errors import ClientError
 from fedjob_protocol._runtime.environment import HASH_SEED_VARIABLE
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
@@ -108,7 +109,9 @@ def _work(sender: Connection, pair: "Pair", clients: tuple[int, ...], watches: b
     nothing = os.open(os.devnull, os.O_RDWR)
     for stream in range(3):  # standard input, output and error; `fedjob try` has shown the trainer's output once
         os.dup2(nothing, stream)
-    sender.send(train_in_order(pair, clients, watches=watches))
+    with trial_folder(pair.config):
+        order = train_in_order(pair, clients, watches=watches)
+    sender.send(order)
 
 
 def _end_with_parent() -> None:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from fedjob_client._checks.leaks import Verdict, judge, unknown
 from fedjob_client._checks.orders import Orders, UnfinishedError
+from fedjob_client._files.folders import trial_folder
 from fedjob_client._lifecycle.identity import VARIABLES
 from fedjob_client.errors import ArchitectureError, ClientError, DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import prepare_environment, read_config
@@ -51,7 +52,9 @@ def main() -> None:
     config = read_config(os.environ)
     match sys.argv[1:]:
         case ["import", trainer, folder]:
-            sys.exit(_import(trainer, folder))
+            with trial_folder(None):
+                code = _import(trainer, folder)
+            sys.exit(code)
         case ["text", training, options] if config:
             _try(config, *_read(training, options))
         case ["json", training, options] if config:
@@ -90,13 +93,16 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
     check = None if is_script(config.trainer) else options.leaks  # a script has a process of its own
     began = time.monotonic()
     orders = Orders(check.libraries) if check else None
-    trial = _run_steps(config, training, options)
+    with trial_folder(config) as shared_files:
+        trial = _run_steps(config, training, options)
     results = trial.results
     has_trained = bool(trial.base)
     if check and orders and has_trained:
         warning = _check_leaks(orders, check, trial, began)
         if warning:
             results["warning"] = warning
+    if shared_files:
+        results["warning"] = ". ".join(filter(None, [results.get("warning"), *shared_files]))
     if "warning" in results:
         print(f"warning: {results['warning']}", file=sys.stderr)
     return results

@@ -15,14 +15,15 @@ import signal
 import sys
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_client._files.folders import has_own_code
 from fedjob_client._policy.data_files import data_version
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
 from fedjob_client._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
@@ -41,6 +42,7 @@ from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE
+from fedjob_protocol._user_code.workspace import close_workspace, create_workspace, restore_files, run_root
 from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.wire import printable
 
@@ -142,7 +144,8 @@ class Members:
         """Run a member once; return its exit code, or ``None`` if it was told to stop."""
         config = launch.mandate.config
         if not HAS_FORK_SERVER or config.project is None or config.trainer is not None:
-            return await _run_new(launch, log, stop)
+            async with _working_folder(launch) as variables:
+                return await _run_new(launch, log, stop, variables)
         self._forks.load(modules_of_job(("statistics", "trainer"), config.site_algorithm.name))
         return await _run_forked(self._forks, launch, log, stop)
 
@@ -271,8 +274,31 @@ async def _copy_output(output: asyncio.StreamReader, log: _MemberLog) -> None:
     log.finish()
 
 
-async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | None:
+@asynccontextmanager
+async def _working_folder(launch: Launch) -> AsyncIterator[dict[str, str]]:
+    """Keep the files of the site's own trainer from other jobs. Code that came with a job has its own folder."""
+    mandate = launch.mandate
+    if mandate.analysis.code or not has_own_code(mandate.config):
+        yield {}
+        return
+    folder = mandate.folder.resolve()
+    workspace = create_workspace(Path.cwd(), run_root(folder, mandate.config.job_uid), folder)
+    await asyncio.to_thread(restore_files, workspace)
+    try:
+        yield workspace.variables()
+    finally:
+        for warning in workspace.warnings():
+            _log.warning("job %s: %s", launch.name, warning)
+        try:
+            for note in await asyncio.to_thread(close_workspace, workspace):
+                _log.info("job %s: %s", launch.name, note)
+        except OSError as error:
+            _log.warning("job %s: cannot collect its files, which stay in %s: %s", launch.name, workspace.root, error)
+
+
+async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]) -> int | None:
     arguments, environment = _prepare(launch)
+    environment |= variables
     command = [sys.executable, "-P", "-m", MODULE, *arguments]
     process, child = await asyncio.get_running_loop().subprocess_exec(
         lambda: _MemberProcess(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED

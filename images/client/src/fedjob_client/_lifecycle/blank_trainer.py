@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_client._files.folders import switch_client
 from fedjob_client._lifecycle.attributes import TENSOR_HOOKS
 from fedjob_client._lifecycle.fingerprints import is_array
 from fedjob_client._lifecycle.generators import States, current_states, set_states
@@ -78,6 +79,7 @@ class BlankTrainer:
         if blank is None and not self._may_construct(config.index):
             return None
         set_identity(os.environ, config)
+        switch_client(config)
         try:
             if blank is None:
                 self._tries_left -= 1

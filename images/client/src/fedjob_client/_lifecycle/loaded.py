@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from fedjob_client._differential.tables import check_preparation
+from fedjob_client._files.folders import end_turn, switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.model_signature import MeaningTracker
@@ -182,6 +183,7 @@ class Loaded:
             ClientError: The trainer, its data or its stored state cannot be used.
         """
         set_identity(os.environ, self.config)
+        switch_client(self.config, step[0] if step else None)
         try:
             self._begin(step, columns, preparation)
             with self.keeper.running():
@@ -194,6 +196,7 @@ class Loaded:
             raise
         finally:
             self.keeper.end()
+            end_turn()
 
     def call_alone(
         self,

@@ -25,6 +25,7 @@ from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.shared import Results, SharedData
 from fedjob_client._datasets.table import NotSurveyedError
+from fedjob_client._files.folders import switch_client
 from fedjob_client._lifecycle.base_cache import BaseCache
 from fedjob_client._lifecycle.generators import AfterImport, FirstStates
 from fedjob_client._lifecycle.identity import hosting_problem, identity_reads
@@ -149,6 +150,7 @@ class TrainerLoader:
             ClientError: The trainer or its data cannot be used.
         """
         set_identity(os.environ, config)
+        switch_client(config)
         loaded = self._loaded(config, self.context(config), create, columns, step)
         may_have_state = config.trainer or config.model.exclude  # built-in trainers keep only personal layers
         if config.baseline and may_have_state:

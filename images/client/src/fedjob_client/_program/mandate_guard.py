@@ -16,6 +16,7 @@ from typing import Any, Final
 from filelock import FileLock, Timeout
 from typing_extensions import override
 
+from fedjob_client._files.folders import enter_workspace
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_code import code_files, write_files
@@ -53,6 +54,7 @@ class MandateGuard:
 
     def __init__(self, mandate: Mandate, state_dir: Path) -> None:
         self._mandate = mandate
+        self._state_dir = state_dir
         self._task_history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
         # A member unmasks only one secure sum in each round, since the difference of two could show a site. Two
         # members with one job id would each keep their own record of that, so this lock admits only one.
@@ -84,6 +86,7 @@ class MandateGuard:
             write_files(code_files(self._mandate.folder, digest), folder)
             os.chdir(folder)  # as in a pod, the code finds its other files there
             self._code_folder = str(folder)
+        enter_workspace(config, self._state_dir)  # the agent gives one to a job that runs the site's own code
         return config.model_copy(update={"trainer_path": self._code_folder})
 
     def watch(self, loaded: Loaded) -> None:

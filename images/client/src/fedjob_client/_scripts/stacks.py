@@ -10,6 +10,7 @@ from traceback import FrameSummary, format_list
 from typing import Final
 
 from fedjob_client.errors import _is_users, _our_folders
+from fedjob_protocol._user_code.workspace import outside_mirror
 
 _DUMPED_FRAME: Final = re.compile(r'File "(.*)", line (\d+) in (.*)')
 
@@ -23,7 +24,10 @@ def dumped_frames(dump: str) -> list[FrameSummary]:
 
 def script_frames(frames: Iterable[FrameSummary]) -> list[FrameSummary]:
     """Leave out the frames of fedjob, and those that start the script."""
-    return [frame for frame in frames if not frame.filename.startswith((*_our_folders(), "<frozen "))]
+    kept = [frame for frame in frames if not frame.filename.startswith((*_our_folders(), "<frozen "))]
+    for frame in kept:
+        frame.filename = outside_mirror(frame.filename)
+    return kept
 
 
 def place_of(frames: Sequence[FrameSummary]) -> str:

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 from typing import NoReturn
 
+from fedjob_client._files.watch import watch_script
 from fedjob_client._library_seeds import make_secret, prepare_libraries
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, privacy_source, secret_noise, seed_training
@@ -35,8 +36,9 @@ def main() -> NoReturn:
 
 def _run_script() -> NoReturn:
     del sys.argv[0]
-    file = sys.argv[0]
-    sys.path[:0] = [str(Path(file).parent), *launch().folders]
+    file, *folders = watch_script([sys.argv[0], *launch().folders])
+    sys.argv[0] = file
+    sys.path[:0] = [str(Path(file).parent), *folders]
     # All clients get the same seed, so that they create the same frozen weights and the same split of common data.
     seed_training(launch().context.seed)
     prepare_libraries(launch().context.seed)

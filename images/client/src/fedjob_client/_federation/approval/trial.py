@@ -6,11 +6,13 @@ from a job that was never approved. The job's *mandate* has the conditions under
 
 import os
 import re
+import threading
 from pathlib import Path
 from typing import Final
 
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.offer.warnings import in_policy_terms
+from fedjob_client._files.folders import has_own_code
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import JobPolicy, under_mandate
 from fedjob_client._policy.mandate import Mandate
@@ -37,6 +39,9 @@ def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> tuple[lis
     analysis = mandate.analysis
     if analysis.code:
         return ["The job was not tried, since that would run its code."], None
+    if has_own_code(mandate.config) and threading.current_thread() is not threading.main_thread():
+        # The trial's working folder would be that of all threads of the steward's page.
+        return ["The job was not tried, since it runs the site's code. `fedjob-client show` tries it."], None
     prepare_environment(os.environ)  # has to come before NumPy is imported
     from fedjob_client._checks.member import site_values  # noqa: PLC0415 - imports NumPy
     from fedjob_client._checks.spending import Plan  # noqa: PLC0415
