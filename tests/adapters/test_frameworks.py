@@ -1,4 +1,4 @@
-"""The recipes of docs/training/frameworks.md learn, load, and give the same updates on a host as in processes."""
+"""The classes of docs/training/frameworks.md learn, load, and give the same updates on a host as in processes."""
 
 import json
 import runpy
@@ -46,13 +46,13 @@ def own_loss(library, net, client):
             x = sys.modules["client"].TOKENIZER([json.loads(line)["text"] for line in lines], return_tensors="pt")
         scores = net.eval()(**x).logits
     else:
-        scores = net.eval()(x) if library == "lightning" else net(x, training=False).log()
+        scores = net.eval()(x)
     return torch.nn.functional.cross_entropy(scores, y).item()
 
 
-@pytest.mark.parametrize(("place", "library"), list(enumerate(["transformers", "lightning", "keras"])))
+@pytest.mark.parametrize(("place", "library"), list(enumerate(["transformers", "lightning"])))
 def test_a_recipe(place, library, tmp_path, monkeypatch, request):
-    recipes = blocks(GUIDE, "python")[-6:]
+    recipes = blocks(GUIDE, "python")[-4:]
     client, loading = recipes[2 * place : 2 * place + 2]
     assert library in client
     for name, text in {"client.py": client, "loading.py": loading, "job.yaml": blocks(GUIDE, "yaml")[-1]}.items():
@@ -67,7 +67,6 @@ def test_a_recipe(place, library, tmp_path, monkeypatch, request):
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setenv("KERAS_BACKEND", "torch")
     monkeypatch.delitem(sys.modules, "client", raising=False)
     request.addfinalizer(lambda: sys.modules.pop("client", None))
     net = runpy.run_path("loading.py")["net"]
