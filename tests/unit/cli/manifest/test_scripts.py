@@ -62,6 +62,9 @@ def test_a_draft_suits_a_laptop_and_a_cluster(tmp_path, archive):
         (FEDERATED + "Trainer(eval_dataset=held_out if wanted else None)", False),
         (FEDERATED + "def validation_step(): ...\ntrainer.fit(m, a, b)", True),
         (FEDERATED + "def validation_step(): ...\ntrainer.fit(m, a)", False),
+        (FEDERATED + "trainer.fit(model=instantiate(cfg.model), datamodule=instantiate(cfg.data))", True),
+        (FEDERATED + "def training_step(): ...\ntrainer.fit(m, datamodule=d)", False),
+        (FEDERATED + "def train_dataloader(): ...\ntrainer.fit(m, datamodule=d)", False),
     ],
 )
 def test_the_clients_evaluate_only_if_the_script_can(tmp_path, source, evaluates):

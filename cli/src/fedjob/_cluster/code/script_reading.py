@@ -170,4 +170,7 @@ def _has_validation(calls: list[ast.Call], nodes: list[ast.AST]) -> bool:
     methods = {node.name for node in nodes if isinstance(node, ast.FunctionDef)}
     fits = [call for call in calls if ast.unparse(call.func).endswith(".fit")]
     has_two_loaders = any(call.args[2:] for call in fits) or _passes(fits, "val_dataloaders")
-    return "validation_step" in methods and (has_two_loaders or "val_dataloader" in methods)
+    # Classes that only Hydra's settings name were not read. If this guess is wrong, the trial says so.
+    may_validate = "validation_step" in methods or "training_step" not in methods
+    has_unread_data = _passes(fits, "datamodule") and "train_dataloader" not in methods
+    return may_validate and (has_two_loaders or has_unread_data or "val_dataloader" in methods)

@@ -46,6 +46,7 @@ class Link:
 
     def fail(self, error: BaseException) -> NoReturn:
         """Tell the client of an exception. No handler of the script gets it, and goes on with a local model."""
+        error = _cause_of_exit(error)
         callers = traceback.extract_stack()
         frames = script_frames([*callers, *traceback.extract_tb(error.__traceback__)]) or self.left_at
         details = traceback.TracebackException.from_exception(error)
@@ -85,6 +86,12 @@ class Link:
 def link() -> Link:
     """Return the connection of this process."""
     return Link(launch().channel)
+
+
+def _cause_of_exit(error: BaseException) -> BaseException:
+    """Return the exception that a launcher such as Hydra has printed before it exited with a bare code."""
+    is_bare_exit = isinstance(error, SystemExit) and isinstance(error.code, int) and error.code != 0
+    return error.__context__ if is_bare_exit and isinstance(error.__context__, Exception) else error
 
 
 def _drop(connection: socket.socket) -> None:
