@@ -52,7 +52,7 @@ class Own(TorchTrainer):
         return torch.nn.Sequential(*layers)
 
     def fit(self, config):
-        pathlib.Path("trained").touch()
+        pathlib.Path(__file__).with_name("trained").touch()
 """
 
 

@@ -18,7 +18,7 @@ x = torch.tensor(examples.x, dtype=torch.float32, device=device)
 y = torch.tensor(examples.y, device=device)
 model = nn.Sequential(Attention(), nn.Dropout(0.2), nn.Linear(64, 10)).to(device)
 optimizer = torch.optim.Adam(model.parameters(), 0.01)
-order = pathlib.Path(__file__).with_name("kill")
+order = pathlib.Path("FOLDER/kill")
 
 def validate():
     return {"loss": nn.functional.cross_entropy(model(x), y), "num_examples": len(y)}
@@ -38,7 +38,7 @@ for epoch in script.rounds(model, keep=[optimizer], evaluate=validate):
 
 
 def test_a_script_keeps_its_digest_after_a_kill_and_tells_when_it_is_not_deterministic(tmp_path, witness):
-    (tmp_path / "train.py").write_text(SCRIPT)
+    (tmp_path / "train.py").write_text(SCRIPT.replace("FOLDER", str(tmp_path)))
     file = gpu_job(tmp_path, {"trainer": "train.py", "replicas": 1}, rounds=3, training={})
     undisturbed = completed(file, "undisturbed")
     (tmp_path / "kill").touch()

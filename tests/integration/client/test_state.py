@@ -30,11 +30,11 @@ class Counting:
 
     def train(self, params, config):
         self.calls += 1
-        if (config.round, self.index) == (3, 1) and os.path.exists("crash"):
-            os.remove("crash")
+        if (config.round, self.index) == (3, 1) and os.path.exists(order := os.path.dirname(__file__) + "/crash"):
+            os.remove(order)
             os._exit(137)
-        if (config.round, self.index) == (3, 1) and os.path.exists("hang"):
-            os.remove("hang")
+        if (config.round, self.index) == (3, 1) and os.path.exists(order := os.path.dirname(__file__) + "/hang"):
+            os.remove(order)
             time.sleep(600)
         return Update(delta={"w": np.full(1, self.step())}, num_examples=5)
 

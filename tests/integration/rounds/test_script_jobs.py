@@ -9,8 +9,9 @@ from fedjob_protocol._numerics.seeds import training_seed
 from tests.support.runs import Folder, assert_gone, fedjob, live_run
 from tests.support.script_clients import ARRAY_SCRIPT, edited, script_clients, script_job
 
-HANGS_ONCE = """if (me.index, epoch) == (0, 1) and not os.path.exists("hanging"):
+HANGS_ONCE = """if (me.index, epoch) == (0, 1) and not os.path.exists("FOLDER/hanging"):
         import ctypes
+        os.chdir("FOLDER")
         os.symlink(str(os.getpid()), "pid")
         ctypes.PyDLL(None).system(b"touch hanging; sleep 600")"""
 """It holds the interpreter's lock, and has a child."""
@@ -45,7 +46,7 @@ def test_masks_evaluations_and_a_kill_leave_the_model_of_plain_fedavg(tmp_path, 
     assert expected.log("client-1").count("the script starts") == 1
 
     spec = {"privacy": {"secureAggregation": {}}, "evaluation": {"modes": ["Clients", "Evaluator"]}}
-    file = script_job(tmp_path, edited(within=HANGS_ONCE), {"replicas": 3}, **spec)
+    file = script_job(tmp_path, edited(within=HANGS_ONCE.replace("FOLDER", str(tmp_path))), {"replicas": 3}, **spec)
     with live_run(file, tmp_path / "killed") as live:
         live.wait_until((tmp_path / "hanging").exists, "the script hangs")
         script = psutil.Process(int((tmp_path / "pid").readlink().name))

@@ -15,6 +15,7 @@ from fedjob_protocol._user_code import mirror
 from fedjob_protocol._user_code import workspace as workspaces
 from fedjob_protocol._user_code.workspace import close_workspace, create_workspace, restore_files
 from tests.support.own_code import write_files
+from tests.support.waiting import wait_until
 from tests.unit.client.builders import a_config
 
 LARGE = {f"images/{kind}/{number}.txt": "pixels" for kind in "ab" for number in range(4)}
@@ -142,6 +143,7 @@ def test_a_resumed_client_has_its_own_files_and_the_users_present_code(home, was
         with as_client(workspace, index):
             Path("net.py").read_text()
             Path("images/cache").write_text(str(index))
+            Path("data/rows.txt").unlink()
     if not was_killed:
         close_workspace(workspace)
     (home / "net.py").write_text("corrected")
@@ -153,6 +155,7 @@ def test_a_resumed_client_has_its_own_files_and_the_users_present_code(home, was
         with as_client(workspace, index):
             assert [Path(name).read_text() for name in ("images/cache", "net.py")] == [str(index), "corrected"]
             assert Path("images/b/0.txt").exists()
+            assert not Path("data/rows.txt").exists()
 
 
 def test_a_round_shows_the_users_new_files_but_not_those_of_a_run_beside_it(home):
@@ -167,6 +170,8 @@ def test_a_round_shows_the_users_new_files_but_not_those_of_a_run_beside_it(home
 
         assert Path("data/more.txt").exists()
         assert not Path("cache").exists()
+        (home / "go").touch()
+        wait_until(Path("go").exists, "a file that appears within a round")
 
 
 def test_on_a_host_only_the_clients_that_write_get_a_folder_and_all_see_the_files_of_the_import(home):
@@ -210,6 +215,21 @@ def test_a_file_that_stays_shared_is_named_once_another_client_reads_it(home, mo
 
     (warning,) = workspace.warnings()
     assert warning.startswith(f"client-1 has read the same file that client-0 of {workspace.run} has written")
+
+
+def test_the_clients_of_one_pod_have_their_own_folders(home, monkeypatch):
+    monkeypatch.setenv("HOME", str(home.parent))
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    monkeypatch.chdir(home)
+    folders.enter_workspace(config_of(0, hosts=2), None)
+    try:
+        for index in (0, 1):
+            folders.switch_client(config_of(index), 1)
+            with Path("log.txt").open("a") as log:
+                log.write(str(index))
+        assert Path("log.txt").read_text() == "mine\n1"
+    finally:
+        folders.leave_workspace()
 
 
 def test_a_trial_leaves_no_file_and_one_that_it_shares_is_named_by_the_run(home):

@@ -22,6 +22,8 @@ WORK_PREFIX: Final = ".fedjob-work"
 """The beginning of the names of all folders that hold mirrors."""
 KEPT_FOLDER: Final = "client-files"
 """The subfolder of a run that keeps its clients' files."""
+REMOVED_FILE: Final = f"{WORK_PREFIX}-removed"
+"""The file in a root that lists the inputs which the client has removed, so that a restart does not bring them back."""
 SMALL_TREE: Final = 300
 """The most entries in and below a folder that is repeated from the start."""
 MAX_REPEATED: Final = 2000
@@ -158,6 +160,12 @@ class Mirror:
             shutil.copy2(source, copy)
             copy.replace(place)
 
+    def note_removal(self, place: Path) -> None:
+        """Remember that the client is about to remove an input. The user's file stays."""
+        if _target(place):
+            with (self.root / REMOVED_FILE).open("ab") as removed:
+                removed.write(os.fsencode(self.source(place)) + b"\0")
+
     def new_files(self, folder: Path | None = None) -> Iterator[Path]:
         """Yield the files, links and empty folders that the client has made."""
         folder = folder or self.root
@@ -218,9 +226,12 @@ class Mirror:
 
     def _link(self, source: Path, folder: Path, names: Sequence[str]) -> None:
         hidden = self.hidden
+        removed = set()
+        with suppress(FileNotFoundError):
+            removed = set(os.fsdecode((self.root / REMOVED_FILE).read_bytes()).split("\0"))
         for name in names:
             path = source / name
-            if not name.startswith(_LEFT_OUT) and path not in hidden:
+            if not name.startswith(_LEFT_OUT) and path not in hidden and str(path) not in removed:
                 with suppress(FileExistsError):
                     self.show(path, folder / name)
 

@@ -13,13 +13,13 @@ import shutil
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final, Self
 
 from fedjob_protocol._runtime.system import IS_UNIX
 from fedjob_protocol._runtime.user import compiled_code_folder
-from fedjob_protocol._user_code.mirror import KEPT_FOLDER, WORK_PREFIX, Mirror, is_crowded
+from fedjob_protocol._user_code.mirror import KEPT_FOLDER, REMOVED_FILE, WORK_PREFIX, Mirror, is_crowded
 from fedjob_protocol._user_code.outputs import RECORD_FILE, place_output, read_outputs, record_output
 
 VARIABLE: Final = "FEDJOB_CLIENT_WORKSPACE"
@@ -35,7 +35,9 @@ class Workspace:
     root: str
     """The folder of the mirrors and notes."""
     run: str
-    """The folder of the run; empty in a trial."""
+    """The folder of the run; empty in a trial and in a pod."""
+    purpose: str = "this pod"
+    """Names a workspace without a run."""
     is_private: bool
     """False if all clients work in the home itself."""
     client: str = ""
@@ -62,7 +64,7 @@ class Workspace:
 
     def writer(self, client: str) -> str:
         """Name a client for people and for the record of outputs."""
-        return f"{client} of {self.run or 'a trial'}"
+        return f"{client} of {self.run or self.purpose}"
 
     def began_ns(self) -> int:
         """Return the time of the start, by the clock of the files."""
@@ -114,7 +116,7 @@ def create_workspace(home: Path, root: Path, run: Path | None = None, *, is_priv
 def trial_workspace(home: Path) -> Iterator[Workspace]:
     """Yield a workspace whose files are thrown away."""
     with tempfile.TemporaryDirectory(prefix=WORK_PREFIX, ignore_cleanup_errors=True) as root:
-        workspace = create_workspace(home, Path(root))
+        workspace = replace(create_workspace(home, Path(root)), purpose="a trial")
         try:
             yield workspace
         finally:
@@ -150,6 +152,8 @@ def restore_files(workspace: Workspace) -> None:
     outputs = read_outputs(home)
     for folder in kept.iterdir():
         mirror = workspace.mirror(workspace.client_root(folder.name))
+        if (folder / REMOVED_FILE).exists():
+            _move(folder / REMOVED_FILE, mirror.root / REMOVED_FILE)
         for file in list(folder.rglob("*")):
             parts = [".." if part == PARENT else part for part in file.relative_to(folder).parts]
             source = Path(os.path.normpath(home.joinpath(*parts)))
@@ -179,6 +183,8 @@ def close_workspace(workspace: Workspace) -> list[str]:
     files: dict[Path, list[tuple[str, Path]]] = {}
     for root in sorted(Path(workspace.root, "clients").iterdir(), key=_client_order):
         mirror = workspace.mirror(root)
+        if (root / REMOVED_FILE).exists():
+            _move(root / REMOVED_FILE, kept / root.name / REMOVED_FILE)
         for place in list(mirror.new_files()):
             source = mirror.source(place)
             parts = [PARENT if part == ".." else part for part in Path(os.path.relpath(source, home)).parts]

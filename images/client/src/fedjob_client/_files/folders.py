@@ -4,13 +4,16 @@ A *host* has thousands of clients, of which few write files. So it lends one *sp
 changes it becomes its owner. The host imports the trainer in a mirror of its own, whose new files all its clients get.
 """
 
+import logging
 import os
 import tempfile
+import threading
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
+from typing import Final
 
 from fedjob_client._files.watch import file_watch
 from fedjob_client.errors import ClientError
@@ -19,6 +22,10 @@ from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._user_code.mirror import WORK_PREFIX, Mirror
 from fedjob_protocol._user_code.workspace import VARIABLE, Workspace, create_workspace, trial_workspace
 from fedjob_protocol.config import ClientConfig, Role
+
+FOLLOW_SECONDS: Final = 0.5
+
+_log = logging.getLogger(__name__)
 
 
 class _Folders:
@@ -34,7 +41,20 @@ class _Folders:
         self._spare: Mirror | None = None
         self._borrower: str | None = None
         self._round: int | None = None
+        self.lock = threading.Lock()
+        self.has_ended = threading.Event()
         self._enter(self._first)
+        _log.info("the working folder is %s", self._first.folder)
+        threading.Thread(target=self._follow_home, name="working folder", daemon=True).start()
+
+    def _follow_home(self) -> None:
+        """Show the user's new files also within a round, since a trainer may wait for one."""
+        watch = file_watch()
+        with watch.paused():
+            while not self.has_ended.wait(FOLLOW_SECONDS):
+                with self.lock:
+                    if mirror := watch.mirror:
+                        mirror.refresh()
 
     def switch(self, client: str, round_number: int | None) -> None:
         """Enter a client's mirror. In a new round, it shows the files that the user has added meanwhile."""
@@ -120,13 +140,12 @@ def enter_workspace(config: ClientConfig, state_dir: Path | None) -> None:
 
 
 def _pod_workspace(config: ClientConfig) -> Workspace | None:
-    """Return a workspace for the clients of one pod, unless it works outside its home, where files may have to last."""
+    """Return a workspace for the clients of one pod. Outside its home it is not private: files may have to last."""
     home = Path(os.environ.get("HOME") or os.devnull)
-    if (config.hosts or 1) == 1 or home not in (Path.cwd(), Path.cwd().parent) or not os.access(home, os.W_OK):
+    if (config.hosts or 1) == 1 or "KUBERNETES_SERVICE_HOST" not in os.environ or not os.access(home, os.W_OK):
         return None
-    if "KUBERNETES_SERVICE_HOST" not in os.environ:
-        return None
-    return create_workspace(Path.cwd(), Path(tempfile.mkdtemp(prefix=WORK_PREFIX, dir=home)))
+    root = Path(tempfile.mkdtemp(prefix=WORK_PREFIX, dir=home))
+    return create_workspace(Path.cwd(), root, is_private=home in (Path.cwd(), Path.cwd().parent))
 
 
 @contextmanager
@@ -147,6 +166,9 @@ def trial_folder(config: ClientConfig | None) -> Iterator[list[str]]:
 
 def leave_workspace() -> None:
     """Stop watching this process's files. The caller leaves the working folder."""
+    if folders := _process().folders:
+        with folders.lock:
+            folders.has_ended.set()
     file_watch().workspace = None
     file_watch().mirror = None
     _process.cache_clear()
@@ -161,14 +183,14 @@ def switch_client(config: ClientConfig, round_number: int | None = None) -> None
     watch = file_watch()
     watch.client = _name(config)
     if process.folders:
-        with watch.paused():
+        with watch.paused(), process.folders.lock:
             process.folders.switch(watch.client, round_number)
 
 
 def end_turn() -> None:
     """Note which files a client has made, since the process may be killed before the next one's turn."""
     if folders := _process().folders:
-        with file_watch().paused():
+        with file_watch().paused(), folders.lock:
             folders.take_back_spare()
 
 

@@ -105,7 +105,9 @@ class FileWatch:
             elif event == "os.scandir" and self.mirror and _is_searching():
                 self._search(self.mirror, arguments[0] or ".")
             elif event in NEW_ENTRIES and arguments[NEW_ENTRIES[event][1]] == -1:
-                self._expand_above(arguments[NEW_ENTRIES[event][0]])
+                place = self._expand_above(arguments[NEW_ENTRIES[event][0]])
+                if self.mirror and place and event == "os.remove":
+                    self.mirror.note_removal(place)
 
     def _open(self, path: Any, flags: int) -> None:
         if isinstance(path, int):
