@@ -186,8 +186,9 @@ def test_a_fault_of_one_process_ends_all(start, changes, message):
 
 @slow
 def test_a_killed_job_with_two_processes_gives_the_model_of_torchrun(tmp_path):
-    within = """if script.context().is_federated and epoch == 1 and rank == 1 and not os.path.islink("client"):
-            os.symlink(str(os.getppid()), "client")
+    link = repr(str(tmp_path / "client"))
+    within = f"""if script.context().is_federated and epoch == 1 and rank == 1 and not os.path.islink({link}):
+            os.symlink(str(os.getppid()), {link})
             time.sleep(600)"""
     text = edited(SCRIPT, before=f"{DDP}; rank = int(os.environ['RANK']); options = dict(alone=3)", within=within)
     text = text.replace("layer = ", "torch.manual_seed(0)\nlayer = ")

@@ -71,7 +71,7 @@ def test_a_cancelled_round_that_hangs_is_ended(start, tmp_path):
         ("1 / 0", "ZeroDivisionError: division by zero", 21),
         ("break", "left its loop in round 1", 21),
         ("continue", "did not report in round 1", 17),
-        ("exec('try: {}[7]\\nexcept KeyError: sys.exit(1)')", "KeyError: 7", 21),  # as Hydra ends
+        ("try: {}[7]\n    except KeyError: sys.exit(1)", "KeyError: 7", 21),  # as Hydra ends
         pytest.param("sys.exit(4)", "exited with code 4 in round 1", 21, marks=slow),
         pytest.param("sys.exit()", "left its loop in round 1", 21, marks=slow),
         pytest.param("os.abort()", "crashed: Abort", 21, marks=slow),
