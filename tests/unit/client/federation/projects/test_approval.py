@@ -233,3 +233,11 @@ def test_a_damaged_or_lost_cohort_is_never_made_anew(approved, typed):
     file.with_name("project.json").unlink()
     approved.propose()
     assert "is lost" in typed("approve", NAME)
+
+
+def test_the_steward_reads_each_named_expression_and_its_amendments(site):
+    site.propose(a_project(derived={"frail": "age^3 + ill"}))
+    assert '"frail", defined as "age^3 + ill"' in " ".join(site.screen().split())
+    site.accept(site.project)
+    site.propose(a_project(derived={"frail": "age^30 + ill"}, revision=2))
+    assert 'derived: defines "frail" as "age^30 + ill"' in " ".join(site.screen().split())

@@ -1,0 +1,25 @@
+"""Expressions outside a project's language, with a real hub and agents."""
+
+import pytest
+
+import fedjob
+from tests.support.federations import SITES
+from tests.support.projects import made_up_files, served_project
+
+pytestmark = pytest.mark.slow
+NAMED = {"cubed": "(age / 50)^3", "load": "cubed + weight / 70"}
+
+
+@pytest.mark.parametrize("sites", [2, 3])
+def test_an_expression_runs_once_the_stewards_have_read_it(tmp_path, sites):
+    files = made_up_files(tmp_path, SITES[:sites])
+    with served_project(tmp_path, files) as team:
+        project = team.project()
+        with pytest.raises(fedjob.JobFailedError, match=r"load is not among the forms.*project\.yaml"):
+            project.fit("ill ~ load", derived=NAMED, timeout=300)
+        team.propose(derived=NAMED | {"unused": "exp(age / 50)"})
+        team.approve()
+        assert "load = cubed + weight / 70" in str(project.columns())
+        report = project.fit("ill ~ log(load)", timeout=300)
+    assert report.coefficients == fedjob.fit("ill ~ log(load)", list(files.values()), derived=NAMED).coefficients
+    assert "unused" not in report._repr_html_()
