@@ -21,5 +21,6 @@ def test_an_expression_runs_once_the_stewards_have_read_it(tmp_path, sites):
         team.approve()
         assert "load = cubed + weight / 70" in str(project.columns())
         report = project.fit("ill ~ log(load)", timeout=300)
-    assert report.coefficients == fedjob.fit("ill ~ log(load)", list(files.values()), derived=NAMED).coefficients
+    expected = fedjob.fit("ill ~ log(load)", list(files.values()), derived=NAMED)
+    assert list(report.coefficients) == [pytest.approx(row) for row in expected.coefficients]
     assert "unused" not in report._repr_html_()

@@ -235,6 +235,8 @@ class Service:
                 load_libraries()  # pyarrow: a first import in the thread below could crash the process
             try:
                 loaded = await asyncio.to_thread(self._load, config)
+                if self.guard and self.guard.gate:
+                    await asyncio.to_thread(self.guard.gate.judge_unscreened, loaded)
                 # Refuse a job whose demands on privacy cannot be met, before it replaces the current one.
                 await asyncio.to_thread(admit, loaded, may_create_ledger=True)
             except ClientError as error:

@@ -16,7 +16,6 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._program.project.screening import SiteScreening
 from fedjob_client._tables.pooled.alone import judge_alone
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tables.workload import cohort_rows
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._privacy.secure_api import Purpose
@@ -40,10 +39,12 @@ class ProjectGate:
         if is_screened(loaded.config.project, loaded.config.privacy):
             self._screening = SiteScreening(self._mandate, self._state_dir, loaded)
             loaded.screener = self._screening
-        elif loaded.table and not self._project.is_exception:
-            self._judge_alone(loaded.table)
 
-    def _judge_alone(self, table: TableTrainer) -> None:
+    def judge_unscreened(self, loaded: Loaded) -> None:
+        """Refuse a job without a screening that breaks the rules of projects at this site alone."""
+        table = loaded.table
+        if table is None or self._project.is_exception or is_screened(loaded.config.project, loaded.config.privacy):
+            return
         document = self._project.document
         offer = table.table_source.offer
         cohort = load_cohort(self._project.folder)
