@@ -196,8 +196,7 @@ class LocalProject:
 
 def _contribution(statistic, state, member):
     site = AnsweringSite(member, policy=None, task=None, model=None, recorder=None)
-    statistic.check_disclosure(state, site)
-    return statistic.contribute(state, site)
+    return site.contribution(statistic, state)
 
 
 def _add_up(analysis, statistic, question):

@@ -6,9 +6,12 @@ the lines of that function. A *workload* is a kind of job, such as a study; the 
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Generic, Protocol, TypeAlias, TypeVar
 
+Step: TypeAlias = int | str
+"""The occasion of an answer: the number of a round, or the purpose of a statistic."""
 Facts = TypeVar("Facts")
 """The facts of a job and a site that decide whether an output is sent."""
 
@@ -39,3 +42,13 @@ class OutputGroup(Generic[Facts]):
         """Yield the lines of the outputs that one job gets."""
         for output in self.outputs:
             yield from output.lines(facts)
+
+
+class OutputGate(Protocol):
+    """A workload's check that each answer of a site has only the outputs that are declared for the job."""
+
+    def answering(self, step: Step) -> AbstractContextManager[None]:
+        """Enclose the computation of an answer. Raise `DisclosureError` if it has not passed."""
+
+    def passed(self, step: Step) -> list[str] | None:
+        """Return the lines of the outputs in an answer, for the audit log; ``None`` if it has not seen that answer."""

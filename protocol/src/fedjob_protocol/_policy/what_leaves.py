@@ -9,7 +9,7 @@ output. The names in backticks, such as ``join``, are the values of ``task`` in 
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from fedjob_protocol._policy.output import Output, OutputGroup
@@ -65,7 +65,8 @@ def what_leaves(facts: JobAtSite) -> Iterator[str]:
     yield from _JOINING.lines(facts)
     yield from _SCREENING.lines(facts)
     yield from _SURVEY.lines(facts)
-    yield from policy_of(facts.job).sent(facts.job, facts.consents)  # the workload's own outputs
+    consents = replace(facts.consents, small_groups=True) if facts.min_cell == 1 else facts.consents
+    yield from policy_of(facts.job).sent(facts.job, consents)  # the workload's own outputs
     yield from _OTHER_ALGORITHMS.lines(facts)
     yield from _TRAINING.lines(facts)
     yield from _ANY_TIME.lines(facts)

@@ -10,7 +10,7 @@ rows that one model analyses.
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, cast
+from typing import Any, Protocol, cast
 
 from typing_extensions import override
 
@@ -19,10 +19,27 @@ from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Result, Site, State, Totals
 from fedjob_protocol.algorithms._interface import derived
 from fedjob_protocol.declaration import built_in
-from fedjob_workloads._studies.design.model_frame import FramedRows
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
+from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.sections.order import SECTIONS
+
+
+class FramedRows(Protocol):
+    """The type of ``site.table`` in a study."""
+
+    @property
+    def frames(self) -> Mapping[str, Frame]:
+        """The site's frame of each model, by its name."""
+
+    @property
+    def min_parties(self) -> int:
+        """The fewest sites with rows that secure aggregation needs; 0 without it."""
+
+    @property
+    def gate(self) -> Gate:
+        """The site's check of every sum."""
 
 
 @contextmanager
@@ -47,7 +64,8 @@ class Study(StudyParameters, Analysis):
     @_as_algorithm_errors()
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
         rows = cast("FramedRows", site.table)
-        return derived(state, self._progress).contribute(rows.frames, rows.min_parties)
+        with rows.gate.answering(state.round):
+            return derived(state, self._progress).contribute(rows.frames, rows.min_parties, rows.gate)
 
     @override
     @_as_algorithm_errors()

@@ -7,14 +7,18 @@ file, under a lock. The manual explains the fields in ``docs/reference/audit-log
 import json
 import logging
 import os
+from collections.abc import Collection, Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Literal, Protocol, TypeAlias
+from typing import Any, Final, Literal, Protocol, TypeAlias
 
-from pydantic import BaseModel, JsonValue
+from pydantic import BaseModel, JsonValue, ValidationError
 
 from fedjob_client._policy.locks import appending_alone
 from fedjob_protocol.wire import Name
+
+ROW_COUNT: Final = "the number of rows in use"
+"""The one entry of `Entry.outputs` that no mask hides."""
 
 _log = logging.getLogger(__name__)
 
@@ -104,6 +108,11 @@ class Entry(BaseModel):
     told: dict[str, Any] | None = None
     """The content, such as the number of ``examples`` and the metrics. Updates are not copied, and ``...`` stands for
     summaries, sums and seeds. ``blank`` has the columns that the job declares, without any figure."""
+    outputs: list[str] | None = None
+    """What the message discloses. A study's sums and comparisons have the lines of the consent screen under which they
+    have passed the site's gate. The sums of boosted trees, and a study's answer that was stored before a restart, have
+    all lines of their kind of job. In any job, ``the number of rows in use`` marks the messages that may tell that
+    number without a mask."""
     message_bytes: int | None = None
     """Size of the request's body."""
     digest: str | None = None
@@ -146,3 +155,31 @@ class AuditLog:
             stream.write(line)
             stream.flush()
             os.fsync(stream.fileno())
+
+
+class AuditReader:
+    """Iterates over a log, and counts the lines that it cannot read, such as one that a full disk has cut off.
+
+    With ``job_uids``, it parses only the lines of those jobs.
+    """
+
+    def __init__(self, file: Path, job_uids: Collection[str] | None = None) -> None:
+        self.file = file
+        self.unreadable = 0
+        self._marks = None if job_uids is None else [f'"job_uid": {json.dumps(uid)}'.encode() for uid in job_uids]
+        self._job_uids = job_uids
+
+    def __iter__(self) -> Iterator[Entry]:
+        if not self.file.exists():
+            return
+        with self.file.open("rb") as lines:
+            for line in lines:
+                if self._marks is not None and not any(mark in line for mark in self._marks):
+                    continue
+                try:
+                    entry = Entry.model_validate_json(line)
+                except ValidationError:
+                    self.unreadable += 1
+                    continue
+                if self._job_uids is None or entry.job_uid in self._job_uids:
+                    yield entry

@@ -31,6 +31,8 @@ class Outgoing:
     """The content of the message, without its large or secret fields."""
     reason: str | None = None
     """The reason code of a refused task. It is not in the line."""
+    purpose: str | None = None
+    """The statistic that the message answers. It is not in the line."""
     subject: Mapping[str, Any] | None = None
     """The fields that name job, data and model; ``None``: those of the current job."""
 

@@ -159,10 +159,9 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
         number = int(round_text) if round_text.isdecimal() else None
         task = route_task
         if route_task == "train":  # these routes also serve statistics, the initial model and other kinds of rounds
-            statistic = STATISTICS.get(str(step.get("purpose")))
-            if statistic:
-                task = statistic.audit_task
-            elif job is not None:
+            if statistic := STATISTICS.get(str(step.get("purpose"))):
+                return Outgoing(task=statistic.audit_task, round=number, purpose=statistic.purpose.value)
+            if job is not None:
                 task = "init" if number == 0 else round_task(job)
         return Outgoing(task=task, round=number)
     return OTHER

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._policy.audit import AuditLog, Entry
+from fedjob_client._policy.audit import ROW_COUNT, AuditLog, Entry
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import ProjectMandate
@@ -25,11 +25,13 @@ from fedjob_client._program.sends import permitted_facts
 from fedjob_client._tables.trainer import awaits_clearance
 from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.transfer.aggregator import TransferError
-from fedjob_client._training.wrappers import current_preparation
+from fedjob_client._training.wrappers import current_preparation, table_of
 from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._policy.terms import Consents
 from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policies_of, policy_of
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 
@@ -127,6 +129,24 @@ def _refreshed(subject: dict[str, Any], loaded: Loaded) -> dict[str, Any]:
     return dict(subject)
 
 
+def _outputs(about: Outgoing, loaded: Loaded, consents: Consents) -> list[str]:
+    """Return what a message of an accepted job discloses, as far as that is declared."""
+    config = loaded.config
+    if not about.sent_bytes and (about.refused or about.error):
+        return []
+    has_figures = about.sent_bytes > 0 and about.task not in ("init", "reveal")
+    is_masked = bool(about.privacy and about.privacy.get("masked"))  # the count is then in an earlier status
+    may_tell_rows = about.task in ("join", "status") or (has_figures and not is_masked)
+    outputs = [ROW_COUNT] if may_tell_rows and not is_screened(config.project, config.privacy) else []
+    workload = policy_of(config)
+    if not has_figures or not (about.task == "analyse" or about.purpose in workload.statistics):
+        return outputs
+    table = table_of(loaded.current_trainer)
+    gate = table.site.gate if table and not awaits_clearance(table) else None
+    passed = gate.passed(about.purpose or about.round or 0) if gate else None
+    return [*outputs, *(workload.sent(config, consents) if passed is None else passed)]
+
+
 class Auditor:
     """The writer of a client's audit log. Without a file, it writes nothing."""
 
@@ -140,6 +160,8 @@ class Auditor:
         self._audit_log = AuditLog(file)
         self.subject: Callable[[], dict[str, Any]] = lambda: {"job": NO_JOB}
         """Returns the fields that name the current job; each job has its own function."""
+        self._outputs: dict[str, Callable[[Outgoing], list[str]]] = {}
+        """For the id of the current job: the function that names the outputs of a message."""
         self._writing = threading.Lock()
         self._last_columns: list[str] | None = None
         self._is_failing = False
@@ -150,6 +172,7 @@ class Auditor:
         facts = permitted_facts(site, loaded.config)
         subject["analysis"]["sends"] = [*what_leaves(facts), *caveats(facts), *policy_of(asked).risks(asked)]
         self.subject = partial(_refreshed, subject, loaded)
+        self._outputs = {asked.job_uid: partial(_outputs, loaded=loaded, consents=facts.consents)}
 
     def write(self, about: Outgoing, server: str, size: int | None = None, digest: str | None = None) -> None:
         """Write a line, and wait until it is on the disk. May be called from any thread.
@@ -159,6 +182,8 @@ class Auditor:
         """
         subject = about.subject or self.subject()
         fields = asdict(about) | dict(subject) | self._approval
+        if outputs := self._outputs.get(subject.get("job_uid", "")):
+            fields["outputs"] = outputs(about) or None
         columns = fields.get("columns")
         with self._writing:
             if about.task != "join":

@@ -39,6 +39,7 @@ from fedjob_client._tables.reading.table_reader import TableReader, read_test_ta
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats
+from fedjob_protocol._policy.output import OutputGate
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
@@ -67,6 +68,8 @@ class SiteTable:
     """Keys of the columns that no model uses. If one has a small group, the site withholds it and still takes part."""
     blinded_columns: frozenset[str] = frozenset()
     """Keys of the columns that are surveyed in a sample of which this site has no row, so that it hides no other."""
+    gate: OutputGate | None = None
+    """Set by a workload that declares each figure of its rounds and statistics."""
     label_guess: Literal["Site", "Survey"] | None = None
     """The source of the choice between classes and values, if neither the model nor the settings say."""
 

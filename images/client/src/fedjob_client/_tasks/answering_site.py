@@ -8,9 +8,10 @@ The *job* is the client's configuration with its loaded trainer. A *member* is a
 
 import logging
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from fedjob_client._baseline.comparison import with_baseline
 from fedjob_client._differential.evaluation import check_evaluation
@@ -22,9 +23,10 @@ from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
+from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._statistics.interface import Screener
+from fedjob_protocol._statistics.interface import Inquiry, Screener, Statistic
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.summary import Question, SiteSummary
@@ -62,6 +64,14 @@ class AnsweringSite:
         if self.job.screener is None:
             raise RefusedError("project: this client has no approved project with secure aggregation for the job")
         return self.job.screener
+
+    def contribution(self, statistic: Statistic[Any, Any], state: Inquiry[Any, Any]) -> Mapping[str, Any]:
+        """Return the site's answer, or raise `DisclosureError`. That to a workload's statistic passes its gate."""
+        statistic.check_disclosure(state, self)
+        is_of_workload = statistic.purpose in policy_of(self.job.config).statistics
+        gate = self._table().site.gate if is_of_workload else None
+        with gate.answering(statistic.purpose.value) if gate else nullcontext():
+            return statistic.contribute(state, self)
 
     def summary(self, question: Question) -> SiteSummary:
         """Summarise the table."""

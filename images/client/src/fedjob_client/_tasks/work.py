@@ -197,8 +197,7 @@ class StatisticWork(Work):
         state = task.inquiry
         site = AnsweringSite(job, self._site, task, model, self._recorder)
         try:
-            self._statistic.check_disclosure(state, site)
-            contribution = self._statistic.contribute(state, site)
+            contribution = site.contribution(self._statistic, state)
         except DisclosureError as error:
             raise RefusedError(str(error)) from None
         if state.is_masked and site.clearance:  # this number is not masked

@@ -86,7 +86,11 @@ class SumKind:
 
     def also(self, sums: Mapping[str, StudySum]) -> dict[str, StudySum]:
         """Add this kind to the sums of another computation, such as a fit that runs without one site."""
-        return {name: replace(each, kinds=(*each.kinds, self)) for name, each in sums.items()}
+        return {name: self._added_to(each) for name, each in sums.items()}
+
+    def _added_to(self, each: StudySum) -> StudySum:
+        is_declared = isinstance(each, StudySum) and each.kinds  # any other sum has to reach the gate as it is
+        return replace(each, kinds=(*each.kinds, self)) if is_declared else each
 
 
 def sum_kind(needs: Need, listed: Listed, declined: str = "") -> Callable[[Wording], SumKind]:

@@ -129,18 +129,6 @@ class Frame:
         return cast("_Cached", self._cache[name])
 
 
-class FramedRows(Protocol):
-    """The type of ``site.table`` in a study."""
-
-    @property
-    def frames(self) -> Mapping[str, Frame]:
-        """The site's frame of each model, by its name."""
-
-    @property
-    def min_parties(self) -> int:
-        """The fewest sites with rows that secure aggregation needs; 0 without it."""
-
-
 def model_frame(
     selection: Selection,
     columns: Mapping[str, Values],

@@ -30,6 +30,7 @@ from fedjob_workloads._studies.design.factors import factors_of_others
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds import roll_call
 from fedjob_workloads._studies.rounds.census import Census
+from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun, OpenTask
 from fedjob_workloads._studies.rounds.roll_call import ROLL_CALL
 from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
@@ -65,16 +66,17 @@ class Progress:
             raise AlgorithmError(reason)
         return _joined({self._prefix(model) + task.name: task.sums for model, task in self._round})
 
-    def contribute(self, frames: Mapping[str, Frame], min_parties: int) -> dict[str, Any]:
+    def contribute(self, frames: Mapping[str, Frame], min_parties: int, gate: Gate) -> dict[str, Any]:
         """Return a site's part of each sum, given its frame of each model."""
         for model, frame in frames.items():
             _check_dot(frame.selection, self.selections[model])
         if self._is_roll_call:
+            gate.admit_sums(MAIN, frames[MAIN], self.ask())
             return prefixed(ROLL_CALL, roll_call.contribute(frames.values(), min_parties))
         parts = {}
         for model, task in self._round:
             try:
-                parts[self._prefix(model) + task.name] = task.contribute(frames[model])
+                parts[self._prefix(model) + task.name] = task.contribute(model, frames[model], gate)
             except (AlgorithmError, FormulaError, DisclosureError) as error:
                 error.args = (in_model(model, str(error)),)
                 raise

@@ -24,7 +24,6 @@ from fedjob_protocol._schemas.study_validation import RiskGroup
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent import sent
-from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.prediction import concordance, limits, recalibration
@@ -182,8 +181,6 @@ class Assessment:
         }
 
     def _blocks(self, frame: Frame, predictors: Floats, seen: Observed) -> Any:
-        if not frame.consent.score_groups:
-            raise DisclosureError(f"outcomes by predicted risk need {FOR_SCORE_GROUPS}")
         return limits.blocks(frame, predictors, limits.outcome_cells(self.view.outcome, seen))
 
     def _sums(self, frame: Frame) -> Memory:

@@ -11,7 +11,6 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -53,8 +52,6 @@ class AtSomeSites(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        if not frame.consent.site_estimates:
-            raise DisclosureError("leaving out each site shows its own sums; that needs statistics.allowSiteEstimates")
         if frame.client in self.clients:
             return self.task.contribute(memory, frame)
         return {name: np.zeros(channel.shape) for name, channel in self.ask(memory).items()}

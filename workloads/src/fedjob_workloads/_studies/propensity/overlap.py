@@ -13,7 +13,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.patients import count_patients, patients_of
-from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -44,8 +43,6 @@ class Overlap(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         consent = frame.consent
-        if not consent.score_groups:
-            raise DisclosureError(NO_HISTOGRAM)
         least = max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
         site = self.weights.rows(frame)
         tenths = np.round(site.propensities * BINS, 8)  # a share of exactly one half must not depend on its last bit

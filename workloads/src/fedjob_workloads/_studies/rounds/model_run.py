@@ -13,11 +13,14 @@ import numpy as np
 
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.census import Census
+from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
 
@@ -38,13 +41,15 @@ class OpenTask(NamedTuple):
         """The number of values that a site sends for it."""
         return sum(math.prod(np.atleast_1d(channel.shape).tolist()) for channel in self.sums.values())
 
-    def contribute(self, frame: Frame) -> Memory:
-        """Return a site's part of each sum."""
+    def contribute(self, model: str, frame: Frame, gate: Gate) -> Memory:
+        """Return a site's part of each sum, if its gate lets them pass."""
+        sums = self.sums if model == MAIN else sent.further_model.also(self.sums)
+        has_consent = gate.admit_sums(model, frame, sums)
         if isinstance(self.task, Census):
             return self.task.contribute(frame)
         if not len(frame):
             return {name: np.zeros(channel.shape) for name, channel in self.sums.items()}
-        return self.task.contribute(self.memory, frame)
+        return self.task.contribute(self.memory, frame) if has_consent else self.task.declined(frame)
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
         """Return the next memory; ``weights`` are the rows of each client."""

@@ -31,6 +31,10 @@ class Task(ABC):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         """Return a site's part of each sum, or raise `DisclosureError`. A site without rows is not asked."""
 
+    def declined(self, frame: Frame) -> Mapping[str, Any]:
+        """Return the answer of a site without the consent, if the kind of the sums lets the study go on then."""
+        raise NotImplementedError
+
     @abstractmethod
     def update(self, memory: Memory, totals: Memory) -> Memory:
         """Return the whole next memory, or raise `AlgorithmError`."""

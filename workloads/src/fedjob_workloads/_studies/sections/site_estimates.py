@@ -86,6 +86,13 @@ class SiteEstimates(Task):
         if cluster and not cluster.columns:  # with cluster(.site), all rows here would be a single cluster
             frame = replace(frame, clusters=None)
         slots, is_adjusted = self._answer(frame)
+        return self._sums(frame, slots, is_adjusted=is_adjusted)
+
+    @override
+    def declined(self, frame: Frame) -> Mapping[str, Any]:
+        return self._sums(frame, self._empty_slots(_Status.NO_CONSENT), is_adjusted=False)
+
+    def _sums(self, frame: Frame, slots: Floats, *, is_adjusted: bool) -> dict[str, Any]:
         is_this_site = np.equal(self.view.sites, frame.client).astype(float)
         statuses = slots[:, 0]
         has_estimate = (statuses == _Status.ESTIMATED).any()
@@ -151,8 +158,6 @@ class SiteEstimates(Task):
 
     def _answer(self, frame: Frame) -> tuple[Floats, bool]:
         """Return the site's slots, and whether another term varies there."""
-        if not frame.consent.site_estimates:
-            return self._empty_slots(_Status.NO_CONSENT), False
         # The estimate is published, so the default limit holds even if the site's policy has a lower one.
         fewest_patients = max(frame.consent.min_cell, MIN_CELL)
         if min(self._cell_sizes(frame)) < fewest_patients:

@@ -26,6 +26,8 @@ from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Consent, Frame
+from fedjob_workloads._studies.rounds.gate import Gate
+from fedjob_workloads._studies.site.project.judged import judged
 from fedjob_workloads._studies.site.strict_rules import ClearedRules, StrictRules
 from fedjob_workloads._studies.site.table import StudyTable
 
@@ -35,6 +37,7 @@ class StudyRows(PreparedRows):
 
     frames: Mapping[str, Frame]
     min_parties: int
+    gate: Gate
 
 
 class StudySource(TableSource):
@@ -59,7 +62,9 @@ class StudySource(TableSource):
     @override
     def site(self) -> StudyTable:
         screen = self.strict_rules.screen if self.strict_rules else None
-        site = StudyTable(self.config, self._study, self._consent(), self.context.shared_data, screen)
+        consent = self._consent()
+        gate = Gate(self._study, consent, judged(self.clearance))
+        site = StudyTable(self.config, self._study, consent, gate, self.context.shared_data, screen)
         if self.config.privacy:  # masked sums are added by position, so all sites take the manifest's order
             declared_keys = [name_key(column.name) for column in self.config.privacy.columns or ()]
             site.features.sort(key=lambda column: declared_keys.index(column.key))
@@ -84,6 +89,7 @@ class StudySource(TableSource):
     def algorithm_view(self, rows: Rows, preparation: Preparation, dataset: Dataset | None) -> StudyRows:
         view = StudyRows(rows, preparation, dataset, self.family)
         view.frames = self.site.frames
+        view.gate = self.site.gate
         secure = secure_aggregation(self.config.privacy)
         view.min_parties = secure.min_parties if secure else 0
         return view

@@ -58,6 +58,8 @@ from fedjob_workloads._studies.design.factors import factors_by_model, factors_o
 from fedjob_workloads._studies.design.model_frame import Consent, Family, Frame, model_frame
 from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.inputs.declaration import figures_of
+from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outline import site_outline
 from fedjob_workloads._studies.site.surveyed_rows import blinded_columns, only_in, rows_of_survey, surveyed_rows
@@ -74,10 +76,12 @@ class StudyTable(SiteTable):
         config: ClientConfig,
         study: StudyParameters,
         consent: Consent,
+        gate: Gate,
         shared: SharedData | None,
         screen: Screen | None = None,
     ) -> None:
         self.study = study
+        self.gate: Gate = gate
         self._named = study.selections()
         """The selection of each model, without the columns behind a dot."""
         self._client = config
@@ -177,7 +181,9 @@ class StudyTable(SiteTable):
 
     @override
     def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:
-        return site_outline(self.frames, inputs, limits, is_partition=self.config.partition is not None)
+        outline = site_outline(self.frames, inputs, limits, is_partition=self.config.partition is not None)
+        self.gate.admit_figures(self.frame, figures_of(outline))
+        return outline
 
     @override
     def _checked_settings(self, settings: TableParameters) -> TableParameters:

@@ -84,8 +84,6 @@ class Quartiles(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        if not frame.consent.quantiles:
-            raise DisclosureError("statistics.allowQuantiles: this site tells no quantiles; start a new job")
         below = []
         in_tail = []
         for target, bounds in zip(*self._open_targets(memory), strict=True):

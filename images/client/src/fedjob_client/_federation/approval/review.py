@@ -34,6 +34,8 @@ from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.projects.review import ProjectReview
 from fedjob_client._federation.results import has_results
 from fedjob_client._federation.screen import Screen, Section, literal, section, section_lines
+from fedjob_client._federation.sent_outputs import outputs_of_job
+from fedjob_client._policy.audit import ROW_COUNT
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
@@ -137,6 +139,7 @@ class Review:
         if current.verdict is Verdict.REFUSED:
             refusal = refusal or current.message
         sections += self._differences(record, prospect)
+        sections += section("What has left this site so far", self._sent(record))
         summary = list(summary_lines(record, policy, prospect.mandate, refusal))
         summary += [f'Before you decide, read "{part.title}" below.' for part in sections if part.needs_attention]
         return Screen(
@@ -335,6 +338,14 @@ class Review:
             yield f"Against training alone: {comparison}"
         yield f"Digest of the analysis: {entry['analysis']}"
         yield from self._continuation(record)
+
+    def _sent(self, record: JobRecord) -> Iterator[str]:
+        analysis = self._analysis(record)
+        uids = {record.notice.uid, analysis.config.job_uid} if analysis else {record.notice.uid}
+        outputs = outputs_of_job(self._folder.state_dir / "audit.jsonl", uids)
+        if set(outputs) - {ROW_COUNT}:  # only a study has more, and that alone would seem to be all
+            yield "Besides the summary of the columns and the state of the work, the audit log records:"
+            yield from (f"- {output}" for output in outputs)
 
     def _continuation(self, record: JobRecord) -> Iterator[str]:
         analysis = self._analysis(record)

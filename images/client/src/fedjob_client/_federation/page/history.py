@@ -3,14 +3,12 @@
 One analysis writes dozens of lines. `events` adds up the messages of each job, and `messages_of` lists them singly.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
 
-from pydantic import ValidationError
-
-from fedjob_client._policy.audit import Entry
+from fedjob_client._federation.sent_outputs import outputs_of
+from fedjob_client._policy.audit import ROW_COUNT, Entry
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._tables.keys import name_key
 
@@ -61,6 +59,8 @@ class LoggedEvent:
     plain_bytes: int = 0
     plain_contents: set[str] = field(default_factory=set)
     """What has left without masks, but has no sums of the rows. Its bytes are not counted."""
+    outputs: list[str] = field(default_factory=list)
+    """The kinds of a study's sums that have left, in the words of the consent screen."""
     columns: set[str] = field(default_factory=set)
     problems: set[str] = field(default_factory=set)
 
@@ -68,8 +68,11 @@ class LoggedEvent:
         """Count a line."""
         self.last = entry
         self.messages += 1
-        if _tells_row_count(entry):
-            self.plain_contents.add("the number of rows in use")
+        for output in outputs_of(entry):
+            if output == ROW_COUNT:
+                self.plain_contents.add(output)
+            elif output not in self.outputs:
+                self.outputs.append(output)
         if entry.task == "reveal" and entry.sent_bytes:  # it belongs to a masked sum, but has no mask itself
             self.plain_contents.add("the sums' seeds, which open only the totals")
         elif entry.privacy and entry.privacy.get("masked"):
@@ -82,24 +85,6 @@ class LoggedEvent:
         if entry.outcome and name_key(entry.outcome) not in map(name_key, self.columns):
             self.columns.add(entry.outcome)
         self.problems.update(filter(None, (entry.refused, entry.error)))
-
-
-class AuditReader:
-    """Iterates over a log, and counts the lines that it cannot read, such as one that a full disk has cut off."""
-
-    def __init__(self, file: Path) -> None:
-        self.file = file
-        self.unreadable = 0
-
-    def __iter__(self) -> Iterator[Entry]:
-        if not self.file.exists():
-            return
-        with self.file.open("rb") as lines:
-            for line in lines:
-                try:
-                    yield Entry.model_validate_json(line)
-                except ValidationError:
-                    self.unreadable += 1
 
 
 def events(entries: Iterable[Entry]) -> list[LoggedEvent]:
@@ -138,16 +123,6 @@ def _plain_content(entry: Entry) -> str:
     if entry.task == "init" and entry.sent_bytes:
         return "the untrained model"
     return str((entry.privacy or {}).get("only", ""))
-
-
-def _tells_row_count(entry: Entry) -> bool:
-    told = entry.told or {}
-    examples = (told.get("ready") or told).get("examples")
-    counts = set(examples.values()) if isinstance(examples, dict) else {examples}
-    counts.discard(None)
-    if entry.project:  # under masks, its messages have 1 in place of the count
-        counts.discard(1)
-    return bool(counts)
 
 
 def _is_by_person(entry: Entry) -> bool:

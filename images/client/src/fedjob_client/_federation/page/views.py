@@ -9,12 +9,13 @@ from fedjob_client._federation.approval.review import Review
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.key_lists import key_warnings, needs_plain_sums, newest_keys
 from fedjob_client._federation.page.forms import Fields
-from fedjob_client._federation.page.history import AuditReader, events, messages_of
+from fedjob_client._federation.page.history import events, messages_of
 from fedjob_client._federation.page.notifications import RECIPIENTS_FILE, recipients
 from fedjob_client._federation.page.screens import job_screen, screen_version
 from fedjob_client._federation.page.waiting import pending_decisions
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.results import MAX_REPORT_BYTES, RESULTS
+from fedjob_client._policy.audit import AuditReader
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.jobs import JobFile
