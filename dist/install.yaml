@@ -13,6 +13,7 @@ metadata:
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/instance: fedjob
     pod-security.kubernetes.io/enforce: restricted
+
 ---
 # Source: fedjob/templates/networkpolicy.yaml
 # The operator accepts probes from any address, and requests for metrics from the monitoring namespace.
@@ -41,6 +42,7 @@ spec:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
+
 ---
 # Source: fedjob/templates/serviceaccount.yaml
 apiVersion: v1
@@ -57,6 +59,7 @@ metadata:
     app.kubernetes.io/instance: fedjob
 # Mounted into the operator's pod by its own spec, and into no other.
 automountServiceAccountToken: false
+
 ---
 # Source: fedjob/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -3081,6 +3084,10 @@ spec:
                       maximum: 10000
                       minimum: 0
                       type: integer
+                    isUntrained:
+                      description: True if all updates of the job's scripts have been
+                        zero so far. A job that ends with such a round fails.
+                      type: boolean
                     judged:
                       description: Number of updates that the strategy rejected or
                         adjusted.
@@ -3693,8 +3700,10 @@ spec:
                         WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
                         UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
                         TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
-                        ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
-                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
+                        ObjectiveReversed, ClassesDiffer, TrainedOutsideModel, OtherWeightsEvaluated,
+                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, UpdateNotDelivered,
+                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
+                        EditIgnored or Study.
                       maxLength: 1024
                       type: string
                     round:
@@ -4505,6 +4514,7 @@ spec:
     storage: true
     subresources:
       status: {}
+
 ---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -4648,6 +4658,7 @@ rules:
 - apiGroups: [fedjob.dev]
   resources: [federations/status]
   verbs: [get]
+
 ---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -4666,6 +4677,7 @@ subjects:
 - kind: ServiceAccount
   name: fedjob-operator
   namespace: fedjob-system
+
 ---
 # Source: fedjob/templates/rbac.yaml
 # In the operator's namespace: the Lease, and the Secret with the key for the credentials of jobs.
@@ -4737,6 +4749,7 @@ spec:
     app.kubernetes.io/instance: fedjob
   ports:
   - {name: metrics, port: 9090, targetPort: metrics, protocol: TCP}
+
 ---
 # Source: fedjob/templates/deployment.yaml
 apiVersion: apps/v1
@@ -4831,6 +4844,7 @@ spec:
         emptyDir: {sizeLimit: 64Mi}
       - name: home
         emptyDir: {sizeLimit: 64Mi}
+
 ---
 # Source: fedjob/templates/userroles.yaml
 # Users who may view, edit or administer a namespace may do the same with its FederatedJobs and Federations. Users who can create

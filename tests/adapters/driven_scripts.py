@@ -20,7 +20,9 @@ class Killed(BaseException):
 class OneClientJob:
     """A job whose global model is its one client's. It outlasts the runs of the script, as a job outlasts a kill."""
 
-    def __init__(self, **training):
+    def __init__(self, *, share=1.0, **training):
+        self.share = share
+        """The client's weight in the mean. Below 1, it has a partner that never moves."""
         self.training = training
         self.models = {}
         self.kept = {0: {}}
@@ -57,7 +59,7 @@ class OneClientJob:
         return self
 
     def _requests(self, steps):
-        yield None  # the script is ready
+        self.ready = yield None
         self.models.setdefault(0, (yield Initialize()))
         for step in steps:
             number = int(step[1:])
@@ -68,12 +70,20 @@ class OneClientJob:
             self.results[number] = result
             self.kept[number] = result.kept
             start = self.models[number - 1]
-            self.models[number] = {name: start[name] + change for name, change in result.change.delta.items()}
+            self.models[number] = {
+                name: start[name] + self.share * change for name, change in result.change.delta.items()
+            }
         raise Killed
 
     def _request(self, number, base, training):
         params = {name: array.copy() for name, array in self.models[base].items()}
         return StepRequest(round=number, params=params, training=training, kept=dict(self.kept[base]), columns=())
+
+    @property
+    def noticed(self):
+        """The notices of all steps."""
+        results = (*self.results.values(), *self.evaluations.values())
+        return {str(notice) for result in results for notice in result.observed.noticed}
 
     def outcome(self):
         """Return all models, bit by bit, and the metrics of the trainings."""
@@ -105,4 +115,5 @@ def assert_restarts_change_nothing(script, **training):
     assert disturbed.outcome() == calm.outcome()
     models, _ = calm.outcome()
     assert models[2] != models[3]
+    assert not disturbed.noticed | OneClientJob(share=0.5, **training).run(script, "t1 t2 e2").noticed
     return disturbed

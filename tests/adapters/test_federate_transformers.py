@@ -144,6 +144,18 @@ def test_a_setting_that_cannot_work_is_refused(settings, message):
     assert not job.results
 
 
+@pytest.mark.parametrize(
+    ("labels", "expected"), [({"benign": "1", "malignant": 0}, {"benign": 1, "malignant": 0}), ({"LABEL_0": 0}, None)]
+)
+def test_the_classes_are_those_of_the_models_config(labels, expected):
+    def configure(trainer):
+        trainer.model.config = hf.BertConfig()
+        trainer.model.config.label2id.clear()
+        trainer.model.config.label2id.update(labels)
+
+    assert OneClientJob().run(partial(train, change=configure), "").ready.class_to_idx == expected
+
+
 def test_another_object_is_refused():
     with pytest.raises(TypeError, match=r"got a Net.*script\.rounds"):
         OneClientJob().run(lambda: script.federate(Net(0)), "t1")

@@ -132,12 +132,12 @@ def test_the_scripts_optimizer_adds_the_terms_of_fedprox_and_scaffold(start):
 
 
 @slow
-def test_frozen_weights_and_classes_are_compared_and_must_not_change(start, capfd):
+def test_frozen_weights_and_classes_are_compared_and_must_not_change(start):
     before = "layer.requires_grad_(False); options = dict(shared='trainable')"
     client = start(edited(SCRIPT, before=before, within="layer.bias += epoch").replace(", schedule]", "]"))
-    assert "schedule that a restart would begin anew" in capfd.readouterr().err
     assert "0.weight" not in client.base
     _, meaning = client.job.meaning.observed(client.job.trainer, lambda: client.train(1))
+    assert client.trainer.noticed == {"ScheduleNotKept": "keep lacks the schedule CosineAnnealingLR"}
     assert (meaning.frozen.tensors, meaning.classes.count) == (2, 2)
     with pytest.raises(TrainerError, match=r"changed 0.bias.*also_shared.* in script.rounds"):
         client.train(2)

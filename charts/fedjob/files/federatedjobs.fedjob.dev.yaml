@@ -2448,6 +2448,10 @@ spec:
                       description: The loss that is not finite, if there is one. A job that ends with such a round fails.
                       type: string
                       maxLength: 1024
+                    isUntrained:
+                      description: True if all updates of the job's scripts have been zero so far. A job that ends with such
+                        a round fails.
+                      type: boolean
                   required:
                   - number
                   - digest
@@ -2465,8 +2469,9 @@ spec:
                         TensorsMissing, BudgetRestarted, StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate,
                         DoubtfulFit, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate,
                         SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
-                        UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, UpdateNotDelivered, EvaluationNotDelivered,
-                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
+                        UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel, OtherWeightsEvaluated,
+                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
+                        SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:

@@ -4,6 +4,7 @@ import numpy as np
 import psutil
 import pytest
 
+import fedjob as api
 from fedjob_client.errors import TrainerError
 from fedjob_protocol._numerics.seeds import training_seed
 from tests.support.runs import Folder, assert_gone, fedjob, live_run
@@ -108,6 +109,69 @@ def test_try_restarts_the_script(tmp_path, changes, code, told):
     done = fedjob("try", script_job(tmp_path, edited(**changes)), cwd=tmp_path)
     assert told in done.stdout + done.stderr
     assert done.returncode == code
+
+
+AVERAGED = """
+import numpy as np
+from fedjob_client import script
+
+index = script.context().index
+model = {"w": np.ones(3), "balance": np.array([1.0 + index])}
+state = {"average": np.ones(3), "own": np.ones(3)}
+
+def validate():
+    return {"loss": state["average"].sum(), "num_examples": 5}
+
+for epoch in script.rounds(model, keep=[state], evaluate=validate):
+    model["w"] += 0.1 + 0.1 * index
+    pass  # within
+    state["average"] = (state["average"] + model["w"]) / 2
+    epoch.report(5)
+"""
+MASKED = {"privacy": {"secureAggregation": {}}}
+
+
+@pytest.mark.parametrize(
+    ("spec", "tensors"), [({"rounds": 1}, "balance"), pytest.param(MASKED, "tensors, which", marks=pytest.mark.slow)]
+)
+def test_other_weights_and_buffers_reach_the_status_and_the_report(tmp_path, spec, tensors):
+    folder = run(script_job(tmp_path, AVERAGED, {"replicas": 3}, evaluation={"modes": ["Clients"]}, **spec))
+    warnings = {warning.reason: warning.message for warning in folder.status().warnings}
+    assert f"other values of {tensors}" in warnings["BuffersDiffer"]
+    assert "replaced this client's balance" in folder.log("client-2")
+    assert {warnings["BuffersDiffer"], warnings["OtherWeightsEvaluated"]} <= set(
+        api.open(folder.path).report().warnings
+    )
+
+
+@pytest.mark.slow
+def test_check_warns_of_all_that_a_script_does_beside_the_model(tmp_path):
+    text = edited(AVERAGED, within='state["own"] += 0.3; model["w"][:] = state["own"]')
+    done = fedjob("check", script_job(tmp_path, text, {"replicas": 2}), cwd=tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+    for words in (
+        "clients-0 evaluates other weights",
+        "clients-0 continues from",
+        "clients-1 has created other values",
+    ):
+        assert f"warning: the script at {words}" in done.stderr
+
+
+IDLE = edited(within="model['w'][:] = before").replace("    rows =", "    before = model['w'].copy()\n    rows =")
+
+
+@pytest.mark.parametrize("spec", [{}, pytest.param(MASKED, marks=pytest.mark.slow)])
+def test_a_job_fails_if_its_model_never_changes(tmp_path, spec):
+    done = fedjob("run", script_job(tmp_path, IDLE, {"replicas": 3}, rounds=2, **spec), "--dir", "run", cwd=tmp_path)
+    assert (done.returncode, Folder(tmp_path / "run").status().reason) == (1, "ModelUnchanged")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("idle_rounds", "code"), [(100, 1), (4, 0)])
+def test_check_fails_if_the_model_never_changes(tmp_path, idle_rounds, code):
+    text = IDLE.replace("model['w'][:] = before", f"if epoch < {idle_rounds}: model['w'][:] = before")
+    done = fedjob("check", script_job(tmp_path, text), cwd=tmp_path)
+    assert (done.returncode, "left its model unchanged" in done.stderr) == (code, bool(code))
 
 
 NAMED_VARIABLES = """

@@ -23,6 +23,7 @@ from fedjob_operator._api.resolve import built_in_model, evaluation_modes, feder
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
+from fedjob_operator._core.diagnostics.scripts import must_train
 from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod, indexed_title
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
@@ -75,6 +76,8 @@ def trial_settings(
         evaluates=bool(evaluation_modes(job.spec)),
         evaluator_has_data=job.spec.evaluation.data is not None,
         evaluator=_evaluator(job, import_path),
+        must_train=must_train(job.spec),
+        neighbour=_neighbour(job, index, import_path),
         leaks=_leak_check(job, index, import_path, hosting),
         host=host_to_measure(job, index, import_path, hosting.chosen),
         preparation=preparation,
@@ -161,6 +164,18 @@ def _evaluator(job: FederatedJob, import_path: str) -> ClientConfig | None:
     batch_size = job.spec.training.batch_size
     data = config.data.model_copy(update={"max_test_samples": _at_most(config.data.max_test_samples, batch_size)})
     return config.model_copy(update={"data": data})
+
+
+def _neighbour(job: FederatedJob, index: int, import_path: str) -> ClientConfig | None:
+    """Return the last other client that runs the same script on this machine."""
+    trainer = client_group(job, index).trainer
+    if not is_script(trainer):
+        return None
+    for other in reversed(client_indices(job.status.layout)):
+        group = client_group(job, other)
+        if other != index and group.trainer == trainer and group.external is None:
+            return _sampled_client(job, other, import_path)
+    return None
 
 
 def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hosting) -> LeakCheck | None:

@@ -154,6 +154,8 @@ class RecentRound(Answer):
     """Reason for missing metrics."""
     not_finite: Text | None = None
     """The loss that is not finite, if there is one. A job that ends with such a round fails."""
+    is_untrained: bool | None = None
+    """True if all updates of the job's scripts have been zero so far. A job that ends with such a round fails."""
 
 
 class JobWarning(Answer):
@@ -165,6 +167,7 @@ class JobWarning(Answer):
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
+    TrainedOutsideModel, OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept,
     UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
     round: RoundNumber
     """The first round in which the warning applied."""

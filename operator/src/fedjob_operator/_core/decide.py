@@ -25,6 +25,7 @@ from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.model_signatures import compare_announced
+from fedjob_operator._core.diagnostics.scripts import UNTRAINED, ends_untrained
 from fedjob_operator._core.federation.admission import await_admission, with_admitted_members
 from fedjob_operator._core.federation.announcements import announcements, publish
 from fedjob_operator._core.federation.presence import await_sites, without_sites
@@ -380,6 +381,8 @@ def _complete(context: Context, status: FederatedJobStatus, reason: Reason, mess
         return failed(context, status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
     if loss := last_non_finite_loss(status):
         return failed(context, status, Reason.DIVERGED, f"{loss} is not finite in the last round")
+    if ends_untrained(status):
+        return failed(context, status, Reason.MODEL_UNCHANGED, UNTRAINED)
     return Step(status=finish(status, failed=False, reason=reason, message=message, now=context.now))
 
 

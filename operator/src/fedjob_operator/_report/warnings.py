@@ -15,6 +15,7 @@ from fedjob_operator._core.state.sites import site_indices
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._messages.script_warnings import SCRIPT_WARNINGS
 from fedjob_protocol._records.provenance import Discrepancy
 from fedjob_protocol._statistics.comparison import Comparison, may_compare
 from fedjob_protocol._tables.fit import FitState
@@ -43,7 +44,7 @@ def round_warnings(results: JobResults) -> Iterator[str]:
         problem = _FEW_ROWS.sub(f"too few {results.unit} to evaluate", final.evaluation_problem)
         yield f"the evaluation is incomplete: {problem}"
     for warning in results.job.status.warnings or ():
-        if warning.reason in set(Discrepancy):  # found by comparing fingerprints, such as that data have changed
+        if warning.reason in {*Discrepancy, *SCRIPT_WARNINGS}:  # such as changed data, or metrics of other weights
             yield warning.message
     yield from _absent_sites(results)
     has_summary_per_site = results.survey.basis is None

@@ -528,6 +528,11 @@ class Reason(StrEnum):
             "`checkpoint: Best`."
         ),
     )
+    MODEL_UNCHANGED = (
+        "ModelUnchanged",
+        "All updates of a job with scripts were zero, so its model is the untrained one.",
+        "Correct the script as the message says, and start a new job. `fedjob check` finds this beforehand.",
+    )
     TABLE_MISMATCH = (
         "TableMismatch",
         "The survey found that the tables do not fit together; nothing was trained.",

@@ -37,6 +37,10 @@ class TrialOptions(Message):
     """The configuration of the evaluator, which is tried if the client has no held-out examples."""
     preparation: Preparation | None = None
     """The coding of columns and classes for all sites, or ``None`` to derive one from this client's data."""
+    must_train: bool = False
+    """True if the job fails unless a script changes the model."""
+    neighbour: ClientConfig | None = None
+    """Another client with the same script, which is tried if the script may compute a buffer from its data."""
     leaks: LeakCheck | None = None
     """The test for leaks, or ``None`` to skip it."""
     host: ClientConfig | None = None

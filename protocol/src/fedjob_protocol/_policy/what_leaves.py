@@ -19,6 +19,7 @@ from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._records.local_baseline import CONFUSION, ROC
 from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol.config import ClientConfig
 
@@ -387,6 +388,10 @@ def _update(facts: JobAtSite) -> Iterator[str]:
     yield f"in each round: {_UPDATE}{_noise_in_words(facts.privacy)}"
     yield from _algorithm_sums(facts.job)
     yield "with each update: the age of the stored state, the names of unread settings, and fixed words for warnings"
+    if is_script(facts.job.trainer) and not facts.privacy.differential:
+        names = "" if facts.privacy.secure_aggregation else ", and the names of up to three"
+        yield f"whether the script has created constant tensors with other values than the initial model's{names}"
+        yield "whether the script trains or evaluates other weights than the job's model, or forgets a schedule"
 
 
 def _noise_in_words(privacy: Privacy) -> str:
@@ -436,7 +441,10 @@ _TRAINING: Final = OutputGroup[JobAtSite](
                 "The client sends the update, the number of examples, and metrics. With a listed algorithm, it "
                 "sends the values that `fedjob-client check` names. It also sends the round in which your [stored "
                 "state](../training/trainer.md) began, the names of settings that the trainer did not read, and "
-                "fixed words for [warnings](../reference/warnings.md) or for a loss that is not finite."
+                "fixed words for [warnings](../reference/warnings.md) or for a loss that is not finite. A script's "
+                "client thus tells whether it has computed a constant tensor, such as the weights of classes, with "
+                "other values than the initial model has. Without secure aggregation it names up to three such "
+                "tensors. It sends neither their values nor a hash."
             ),
             limits="`report.metrics`, `allowSmallGroups`",
             lines=_update,
@@ -444,7 +452,8 @@ _TRAINING: Final = OutputGroup[JobAtSite](
         Output(
             name="`evaluate`",
             content=(
-                "The client sends metrics. For built-in models, it also sends the sums behind them: right and "
+                "The client sends metrics, and a fixed word if a script has measured other weights than the global "
+                "model's. For built-in models, it also sends the sums behind the metrics: right and "
                 "wrong answers, ordered pairs, and a histogram of predictions and outcomes."
             ),
             limits=(

@@ -57,15 +57,25 @@ def after_update(base: Params, delta: Params) -> Params:
     return {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
 
 
+def halfway(base: Params, delta: Params) -> Params:
+    """Return the mean with a client that has not moved. As in a job, it is not the model that the script has left."""
+    return {name: np.asarray(array + delta[name] / 2, array.dtype) for name, array in base.items()}
+
+
+def delta_in_round(job: Loaded, base: Params, training: TrainingConfig, number: int) -> tuple[Params, int]:
+    """Train a round with its seed; return the change and the number of examples."""
+    seed = training_seed(seed=job.config.seed, round_number=number, index=job.config.index)
+    settings = training.model_copy(update={"seed": seed})
+    update = trained(job.trainer, dict(base), TrainConfig(**dict(settings), round=number))
+    return delta_of(update, base), update.num_examples
+
+
 def _digests(base: Params, training: TrainingConfig, job: Loaded) -> list[str]:
     digests = []
     for number in ROUNDS:
-        seed = training_seed(seed=job.config.seed, round_number=number, index=job.config.index)
-        settings = training.model_copy(update={"seed": seed})
-        update = trained(job.trainer, dict(base), TrainConfig(**dict(settings), round=number))
-        delta = delta_of(update, base)
-        digests.append(_update_digest(delta, update.num_examples))
-        base = after_update(base, delta)
+        delta, examples = delta_in_round(job, base, training, number)
+        digests.append(_update_digest(delta, examples))
+        base = halfway(base, delta)
     return digests
 
 

@@ -101,10 +101,16 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
         warning = _check_leaks(orders, check, trial, began)
         if warning:
             results["warning"] = warning
-    if shared_files:
-        results["warning"] = ". ".join(filter(None, [results.get("warning"), *shared_files]))
-    if "warning" in results:
-        print(f"warning: {results['warning']}", file=sys.stderr)
+    warnings = [*results.get("warning", "").splitlines(), *shared_files]
+    if results.get("constants") and options.neighbour:
+        from fedjob_client._checks.script_model import differing_buffers  # noqa: PLC0415 - imports NumPy
+
+        with trial_folder(options.neighbour):
+            warnings += differing_buffers(options.neighbour, trial.base, training)
+    if warnings:
+        results["warning"] = "\n".join(warnings)
+    for line in warnings:
+        print(f"warning: {line}", file=sys.stderr)
     return results
 
 

@@ -19,7 +19,8 @@ from fedjob_client._checks.first_round import first_round
 from fedjob_client._checks.groups import check_possible, tell_gain
 from fedjob_client._checks.pair import _update_digest
 from fedjob_client._checks.rehearsal import survey_here
-from fedjob_client._checks.script_restart import after_update, check_script_restart
+from fedjob_client._checks.script_model import check_script
+from fedjob_client._checks.script_restart import after_update
 from fedjob_client._compat.module_state import digests_of, own_modules
 from fedjob_client._datasets.partition import FewHeldOutError
 from fedjob_client._differential.records import NoisyTrainer
@@ -144,7 +145,7 @@ def _call_trainer(
             _evaluate_as_evaluator(results, after, training, options, problem)
     is_quick_to_repeat = results["seconds"] <= MAX_REPEATED_SECONDS
     if script:
-        results |= check_script_restart(job, after_update(base, delta), training)
+        results |= check_script(job, base, delta, training, options)
     elif warning := _check_restart(job, base, training, changed_globals=changed if is_quick_to_repeat else []):
         results["warning"] = warning
     return base, _update_digest(delta, results["examples"])

@@ -19,12 +19,17 @@ from fedjob_protocol._records.model_signature import FrozenSketch
 from fedjob_protocol._runtime.environment import SCRIPT_VARIABLE
 from fedjob_protocol._runtime.long_variables import as_variables, long_variable
 from fedjob_protocol._tables.csv_columns import CsvColumns
+from fedjob_protocol.aggregator_api import Notice
 
 START: Final = "start"
 """The client's first message: the process can no longer be orphaned, and may run the script."""
 
 KeptStates: TypeAlias = dict[str, bytes]
 """The pickled states of one rank's ``keep``, under names such as ``keep[0] (Adam)``."""
+CARRIED: Final = "the model's modes and gradients"
+"""The name of a further state, which a script has only at times."""
+Noticed: TypeAlias = dict[Notice, str]
+"""Signs that a script does not train or evaluate the job's model, each with a detail that stays at the client."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +70,8 @@ class ModelFacts:
     learned: tuple[str, ...] = ()
     frozen: FrozenSketch | None = None
     has_personal_output: bool = False
+    presets: tuple[str, ...] = ()
+    """The tensors that the script may have computed from its data, and may never train."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,6 +86,11 @@ class Observed:
     columns: CsvColumns | None
     numberings: list[list[dict[str, int]]]
     """The numbers of the classes, for each data set of each loader that was used."""
+    noticed: Noticed
+    replaced: tuple[str, ...]
+    """The constant presets of which the initial model has other values."""
+    is_watched: bool
+    """True if a pass that ignores the global model would be noticed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,7 +1,7 @@
 """The trainer of a job whose ``trainer`` is a script: each of its calls is a request to the script's process.
 
-The trainer holds the pickled states of the script's ``keep``, and sends them with every request. So a round that
-follows another one takes the same path as a repeated one, or one in a new process.
+The trainer holds the pickled states of the script's ``keep``, and sends them with every request. So the script's
+process can repeat a round, and a new process can continue.
 """
 
 import logging
@@ -19,7 +19,16 @@ from typing_extensions import override
 
 from fedjob_client import _nondeterminism
 from fedjob_client._gpu import cuda_available
-from fedjob_client._scripts.messages import Initialize, Launch, Observed, Ready, StepRequest, StepResult
+from fedjob_client._scripts.messages import (
+    CARRIED,
+    Initialize,
+    Launch,
+    Noticed,
+    Observed,
+    Ready,
+    StepRequest,
+    StepResult,
+)
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
 from fedjob_client._watched import reads_of
 from fedjob_client.errors import Cancelled, DataError, SettingsError, TrainerError, _MisuseError, one_line
@@ -95,6 +104,7 @@ class ScriptTrainer(Stateful):
         self._kept: dict[str, list[bytes]] = {}
         """For each object of ``keep``, its state at each rank."""
         self.num_test_examples: int | None = None
+        self.noticed: Noticed = {}
         self._start()
         if config.role is Role.EVALUATOR and not self.ready.can_evaluate:
             self.processes.close()
@@ -122,7 +132,8 @@ class ScriptTrainer(Stateful):
                 "lost; train through DistributedDataParallel, or remove torchrunProcesses"
             )
         reads_of(config).update(first.training_reads)
-        self._kept = {name: _stored_once([result.kept[name] for result in results]) for name in first.kept}
+        kept_names = dict.fromkeys(name for result in results for name in result.kept)
+        self._kept = {name: _stored_once([result.kept.get(name, b"") for result in results]) for name in kept_names}
         change = first.change
         return Update(
             delta=change.delta, num_examples=first.num_examples, metrics=first.metrics, step_sizes=change.step_sizes
@@ -144,8 +155,9 @@ class ScriptTrainer(Stateful):
 
     @override
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        if tuple(state) != self.ready.kept_names:
-            raise TrainerError(f"it has {list(state)}, but the script keeps {list(self.ready.kept_names)}")
+        names = [name for name in state if name != CARRIED]
+        if tuple(names) != self.ready.kept_names:
+            raise TrainerError(f"it has {names}, but the script keeps {list(self.ready.kept_names)}")
         if any(len(states) != self._ranks for states in state.values()):
             raise TrainerError("it was stored with another torchrunProcesses")
         self._kept = state
@@ -154,6 +166,11 @@ class ScriptTrainer(Stateful):
     def class_to_idx(self) -> dict[str, int] | None:
         """The numbering that the script has declared."""
         return self.ready.class_to_idx
+
+    @property
+    def replaced(self) -> tuple[str, ...] | None:
+        """The names for `TrainingReport.replaced`. They are short, since the report is a header."""
+        return tuple(name[-100:] for name in self.observed.replaced[:3]) or None
 
     @property
     def backend(self) -> str:
@@ -235,6 +252,10 @@ class ScriptTrainer(Stateful):
     def _note(self, observed: Observed) -> None:
         self.observed = observed
         reads_of(self._context.data).update(observed.data_reads)
+        for notice, detail in observed.noticed.items():
+            if notice not in self.noticed:
+                _log.warning("%s: %s", notice, detail)
+                self.noticed[notice] = detail
         for cause in observed.nondeterminism:
             _nondeterminism.note(cause)
         if observed.privacy_source:

@@ -1,23 +1,29 @@
 """Take the state out of the objects in a script's ``keep``, and put it back into the same objects.
 
-The script refers to them through its own variables, so they are changed in place and never replaced. A stored
-state is a line with the model's device, followed by a pickle; a restart on another device moves its tensors.
+The script refers to them through its own variables, so they are changed in place and never replaced. An object that
+still has the wanted state is left alone, so that an undisturbed job trains as the script does alone. A stored state is
+a line with the model's device, followed by a pickle; a restart on another device moves its tensors.
 """
 
 import random
 import sys
 from collections import deque
-from collections.abc import Callable, MutableMapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
+import xxhash
 
 from fedjob_client._lifecycle.devices import Move
 from fedjob_client._lifecycle.pickling import dumps, loads
-from fedjob_client._scripts.messages import KeptStates
+from fedjob_client._scripts.messages import CARRIED, KeptStates
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source
+from fedjob_client.script._optimizers import load_in_place
+from fedjob_client.script._watch.samples import distance, is_weight, sample
+from fedjob_client.trainer import Params
 
 
 class _Access(NamedTuple):
@@ -29,63 +35,129 @@ class _Access(NamedTuple):
     """For a random generator: gives it a secret state."""
     release: Callable[[], object] = tuple
     """Frees the state that `write` will replace, since a GPU may have no room for two."""
+    values: Callable[[], Iterable[Any]] = tuple
+    """For plain data: returns all that is in it."""
 
 
 class KeptObjects:
-    """The objects of ``keep``. Raises `TrainerError` for one that cannot be kept."""
+    """The objects of ``keep``. Raises `TrainerError` for one that cannot be kept.
 
-    def __init__(self, objects: Sequence[Any], device: str) -> None:
+    ``carried`` has the state that the model holds besides its weights. It is stored only if it is not empty.
+    """
+
+    def __init__(self, objects: Sequence[Any], device: str, carried: Any = None) -> None:
         self._device = device
+        self._carried = carried
         self._accesses: dict[str, _Access] = {}
         for position, item in enumerate(objects):
             if item is not None:  # such as an optional schedule
                 name = f"keep[{position}] ({type(item).__name__})"
                 self._accesses[name] = _generator_access(item) or _access(name, item)
         self.names = tuple(self._accesses)
+        self._digests: dict[str, bytes] = {}
+        """Those of the last `capture`, until a step begins."""
         self._first = self.capture()
 
     def capture(self) -> KeptStates:
-        """Return the current states. That of a generator of noise must not reach the disk."""
-        states = {}
-        for name, access in self._accesses.items():
-            state = None if access.scramble and privacy_source() else access.read()
-            try:
-                states[name] = f"{self._device}\n".encode() + dumps({"state": state}, None)
-            except TrainerError as error:
-                cause = one_line(error.__cause__ or error)
-                raise TrainerError(f"{name} cannot be pickled ({cause}); keep only plain data in it") from error
+        """Return the current states."""
+        states = {name: self._current(name) for name in self._accesses}
+        self._digests = {name: xxhash.xxh3_128_digest(data) for name, data in states.items()}
+        if self._carried and (state := self._carried.state_dict()):
+            states[CARRIED] = self._pickled(CARRIED, state)
         return states
 
-    def restore(self, states: KeptStates) -> None:
-        """Give the objects their states; without any, those from before the first round."""
-        for name, data in (states or self._first).items():
-            access = self._accesses[name]
-            source, _, pickled = data.partition(b"\n")
-            move = Move(source.decode(), self._device)
+    def restore(self, states: KeptStates, weights: Iterable[Any] = ()) -> None:
+        """Give the objects their states for a step; without any, those from before the first round.
+
+        Plain data that share memory with the model's ``weights`` come back as copies, which outlast its loading.
+        """
+        states = states or self._first
+        if self._carried:
+            data = states.get(CARRIED)  # it is also absent from the states of release 0.4
+            self._carried.load_state_dict(self._unpickled(data, self._carried.state_dict) if data else {})
+        digests = self._digests
+        self._digests = {}
+        of_model = {_memory(value) for value in weights if is_weight(value)}
+        for name, access in self._accesses.items():
+            shares_memory = any(is_weight(value) and _memory(value) in of_model for value in access.values())
+            if not shares_memory and not privacy_source():  # generators of noise get a secret state in each step
+                digest = digests.get(name) or xxhash.xxh3_128_digest(self._current(name))
+                if digest == xxhash.xxh3_128_digest(states[name]):
+                    continue
+            digests = {}  # this object may share its state with a later one
             access.release()
-            stored = loads(pickled, move)
-            if move.is_needed:
-                stored = move.placed(stored, like={"state": access.read()})
-            state = stored["state"]
+            state = self._unpickled(states[name], access.read)
             if access.scramble and (state is None or privacy_source()):
                 access.scramble()
             else:
                 access.write(state)
 
+    def with_weights(self, params: Params) -> list[str]:
+        """Return the plain data that have changed, and hold what may be a copy or an average of a model's arrays."""
+        arrays = {name: list(filter(is_weight, access.values())) for name, access in self._accesses.items()}
+        if not any(arrays.values()):
+            return []
+        by_shape: dict[tuple[int, ...], list[Any]] = {}
+        for array in filter(is_weight, params.values()):
+            by_shape.setdefault(array.shape, []).append(sample(array))
+
+        def is_alike(value: Any) -> bool:
+            if tuple(value.shape) not in by_shape:
+                return False
+            kept = sample(value)
+            return any(distance(kept, own) < distance(own, 0 * own) for own in by_shape[tuple(value.shape)])
+
+        names = [name for name, values in arrays.items() if any(map(is_alike, values))]
+        return [name for name in names if self._current(name) != self._first[name]]
+
+    @contextmanager
+    def as_at_first(self, names: Sequence[str]) -> Iterator[None]:
+        """Let some plain data have their values from before the first round, for a block."""
+        accesses = {name: self._accesses[name] for name in names}
+        present = {name: access.read() for name, access in accesses.items()}
+        present = {name: state.clone() if hasattr(state, "clone") else state for name, state in present.items()}
+        try:
+            for name, access in accesses.items():
+                access.write(self._unpickled(self._first[name], access.read))
+            yield
+        finally:
+            for name, access in accesses.items():
+                access.write(present[name])
+
+    def _current(self, name: str) -> bytes:
+        """Return an object's state. That of a generator of noise must not reach the disk."""
+        access = self._accesses[name]
+        return self._pickled(name, None if access.scramble and privacy_source() else access.read())
+
+    def _pickled(self, name: str, state: Any) -> bytes:
+        try:
+            return f"{self._device}\n".encode() + dumps({"state": state}, None)
+        except TrainerError as error:
+            cause = one_line(error.__cause__ or error)
+            raise TrainerError(f"{name} cannot be pickled ({cause}); keep only plain data in it") from error
+
+    def _unpickled(self, data: bytes, read: Callable[[], Any]) -> Any:
+        source, _, pickled = data.partition(b"\n")
+        move = Move(source.decode(), self._device)
+        stored = loads(pickled, move)
+        if move.is_needed:
+            stored = move.placed(stored, like={"state": read()})
+        return stored["state"]
+
 
 def _access(name: str, item: Any) -> _Access:
     if type(item).__module__.startswith("torch.optim.") and hasattr(item, "param_groups"):
-        # Loading replaces the attribute, so it is looked up each time.
-        return _Access(item.state_dict, item.load_state_dict, release=lambda: item.state.clear())  # noqa: PLW0108
+        # The script may replace the attribute, so it is looked up each time.
+        return _Access(item.state_dict, partial(load_in_place, item), release=lambda: item.state.clear())  # noqa: PLW0108
     if _has_state_dict(item):
-        return _Access(item.state_dict, item.load_state_dict)
+        return _Access(item.state_dict, partial(load_in_place, item))
     if isinstance(item, MutableMapping | list | deque | set):
-        return _Access(partial(_content, name, item), partial(_refill, item))
+        return _Access(partial(_content, name, item), partial(_refill, item), values=partial(_nested, item))
     if isinstance(item, np.ndarray):
-        return _Access(item.copy, partial(np.copyto, item))
+        return _Access(item.copy, partial(np.copyto, item), values=lambda: [item])
     torch = sys.modules.get("torch")
     if torch and torch.is_tensor(item):
-        return _Access(item.detach, lambda values: item.detach().copy_(values))
+        return _Access(item.detach, lambda values: item.detach().copy_(values), values=lambda: [item])
     raise TrainerError(
         f"{name} cannot be restored in place; put a number into a dict and keep that, or give an object the methods "
         "state_dict and load_state_dict"
@@ -114,6 +186,15 @@ def _has_state_dict(item: Any) -> bool:
 def _content(name: str, container: Any) -> Any:
     """Return a container's items. They come back as copies, so it may hold nothing that others have to refer to."""
     torch = sys.modules.get("torch")
+    for item in _nested(container):
+        is_learned = torch and torch.is_tensor(item) and item.requires_grad and item.is_leaf
+        if is_learned or _has_state_dict(item) or _generator_access(item):
+            raise TrainerError(f"{name} holds a {type(item).__name__}; list that in keep itself, not within another")
+    return dict(container) if isinstance(container, MutableMapping) else list(container)
+
+
+def _nested(container: Any) -> Iterator[Any]:
+    """Yield a container and all that is in it, except numbers and texts."""
     seen = set()
     pending = [container]
     while pending:
@@ -121,14 +202,20 @@ def _content(name: str, container: Any) -> Any:
         if isinstance(item, int | float | str) or id(item) in seen:
             continue
         seen.add(id(item))
-        is_learned = torch and torch.is_tensor(item) and item.requires_grad and item.is_leaf
-        if is_learned or _has_state_dict(item) or _generator_access(item):
-            raise TrainerError(f"{name} holds a {type(item).__name__}; list that in keep itself, not within another")
-        if isinstance(item, MutableMapping):
+        yield item
+        if isinstance(item, Mapping):
             pending += item.values()
         elif isinstance(item, list | tuple | deque | set):
             pending += item
-    return dict(container) if isinstance(container, MutableMapping) else list(container)
+
+
+def _memory(value: Any) -> int:
+    """Identify the memory of an array or a tensor, which its views have too."""
+    if hasattr(value, "untyped_storage"):
+        return int(value.untyped_storage().data_ptr())
+    while isinstance(getattr(value, "base", None), np.ndarray):
+        value = value.base
+    return id(value)
 
 
 def _refill(container: Any, content: Any) -> None:

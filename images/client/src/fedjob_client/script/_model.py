@@ -1,13 +1,13 @@
 """The interface between a session and the script's model, and its form for a dict of NumPy arrays."""
 
 import zlib
-from collections.abc import Callable, Iterator, MutableMapping
+from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, Protocol, TypeAlias
 
 import numpy as np
 
-from fedjob_client._scripts.messages import Change, ModelFacts
+from fedjob_client._scripts.messages import Change, ModelFacts, Noticed
 from fedjob_client._watched import WatchedConfig
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.trainer import Params, check_shapes
@@ -18,6 +18,17 @@ Finish: TypeAlias = Callable[[], Change]
 
 class ScriptModel(Protocol):
     """The first argument of ``script.rounds``. The methods raise `ClientError`."""
+
+    carried: Any
+    """An object with the ``state_dict`` of what the model holds besides its weights, or ``None``."""
+    noticed: Noticed
+
+    @property
+    def is_watched(self) -> bool:
+        """True if a pass that ignores the global model would be noticed."""
+
+    def weights(self) -> Iterable[Any]:
+        """Return the script's own arrays or tensors that the job's model is loaded into."""
 
     def facts(self) -> ModelFacts:
         """Describe the model."""
@@ -36,15 +47,27 @@ class ScriptModel(Protocol):
 
 
 class ArrayModel:
-    """A `ScriptModel` for a dict of arrays. A script may change them in place, or replace them in the dict."""
+    """A `ScriptModel` for a dict of arrays. A script may change them in place, or replace them in the dict.
 
-    def __init__(self, arrays: MutableMapping[str, Any]) -> None:
+    ``lost_name`` returns the script's variable that was the dict and is something else by now, if there is one.
+    """
+
+    carried = None
+    is_watched = False
+
+    def __init__(self, arrays: MutableMapping[str, Any], lost_name: Callable[[], str | None]) -> None:
+        self.noticed: Noticed = {}
         self._arrays = arrays
+        self._lost_name = lost_name
         self._first = {name: array.copy() for name, array in self._current().items()}
 
     def facts(self) -> ModelFacts:
         """Describe the model."""
-        return ModelFacts()
+        return ModelFacts(presets=tuple(name for name, array in self._first.items() if array.squeeze().ndim <= 1))
+
+    def weights(self) -> Iterable[Any]:
+        """Return the arrays."""
+        return self._arrays.values()
 
     def device(self) -> str:
         """Return ``cpu``."""
@@ -64,6 +87,11 @@ class ArrayModel:
             trained = self._current()
             check_shapes(trained, params, "the script has changed the arrays of its model")
             delta = {name: np.asarray(trained[name] - params[name], order="C") for name in params}
+            if (lost := self._lost_name()) and not any(array.any() for array in delta.values()):
+                raise _MisuseError(
+                    f"the loop has bound {lost} to another object, so the dict that script.rounds got is unchanged; "
+                    f"write the trained arrays into that dict, as with {lost}.update(...)"
+                )
             return Change(delta=delta, checksum=hash(tuple(zlib.crc32(array.data) for array in delta.values())))
 
         self._load(params)

@@ -7,26 +7,30 @@ tensor with several names is in the job's model once; its further names are *ali
 import logging
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
 import torch
 
-from fedjob_client._scripts.messages import Change, Launch, ModelFacts
+from fedjob_client._scripts.messages import Change, Launch, ModelFacts, Noticed
 from fedjob_client._watched import WatchedConfig
 from fedjob_client.errors import ArchitectureError, TrainerError, _MisuseError
+from fedjob_client.script._carried import Carried
 from fedjob_client.script._model import Finish
 from fedjob_client.script._placement import fix_order_of_sums
+from fedjob_client.script._watch.census import take_census
+from fedjob_client.script._watch.evaluations import EvaluationWatch
+from fedjob_client.script._watch.passes import PassWatch
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
 from fedjob_client.torch._adapter import _may_be_mixed
 from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import choose_device
 from fedjob_client.torch._difference import TensorSnapshot
-from fedjob_client.torch._frozen import has_personal_output, sketch_of
+from fedjob_client.torch._frozen import has_personal_output, is_of_layer, sketch_of
 from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._proximal import each_step
-from fedjob_client.torch._tensors import _borrowed, _set_modes, fingerprint, stored_view, tensors_of, to_array
+from fedjob_client.torch._tensors import _borrowed, fingerprint, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Params, check_shapes
 from fedjob_protocol.config import Device
 
@@ -74,7 +78,6 @@ class ModuleModel:
         require(Feature.TRAINER)
         module = _unwrapped(module)
         _check_whole(module)
-        _warn_of_lost_schedule(keep)
         self._module = module
         self._launch = launch
         self._shared = shared or ("trainable" if _has_adapter(module) else "all")
@@ -85,13 +88,24 @@ class ModuleModel:
         _warn_of_new_tokens(module, self._tensors().values())
         self._constants = roles.constants_of(module, self._entries)
         self._first = {} if launch.rank else {name: to_array(value) for name, value in self._tensors().items()}
-        self._optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
-        self._modules = [module, *(item for item in keep if isinstance(item, torch.nn.Module))]
-        self._first_modes = {layer: layer.training for item in self._modules for layer in item.modules()}
+        census = take_census()
+        self.carried = Carried(module, keep, census.optimizers)
+        self.noticed: Noticed = {}
+        self._passes = PassWatch(module, keep, census, self.noticed)
+        self._evaluations = EvaluationWatch(module, self._tensors(), census, self.noticed)
         if launch.context.device is Device.GPU and self.device() == "cpu":
             choose_device(Device.GPU)  # raises if the script has fallen back to the CPU for lack of one
         if (launch.ranks or 1) > 2:
             fix_order_of_sums()
+
+    @property
+    def is_watched(self) -> bool:
+        """True once an optimizer of PyTorch has stepped."""
+        return self._passes.has_stepped
+
+    def weights(self) -> Iterable[Any]:
+        """Return the shared and local tensors."""
+        return self._tensors().values()
 
     def facts(self) -> ModelFacts:
         """Describe the model. A site leaves out its constant tensors, since they may hold its data."""
@@ -106,6 +120,7 @@ class ModuleModel:
             learned=tuple(entry.name for entry in entries if entry.is_trained and not entry.is_buffer),
             frozen=sketch_of(module, entries) if is_partial else None,
             has_personal_output=has_personal_output(module, entries),
+            presets=tuple(self._presets()),
         )
 
     def device(self) -> str:
@@ -135,23 +150,27 @@ class ModuleModel:
                 raise _MisuseError("strategy is FedProx, but no optimizer of torch.optim stepped the model; use one")
             with _in_script_words():
                 self._check_tensors()
-                self._drop_gradients()  # frees memory for the difference
+                watch.close()
+                self.carried.drop_used_gradients()  # frees memory for the difference
                 delta, _ = start.changes(self._tensors())
                 step_sizes = term.corrected.sizes() if term.corrected else None
             return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum())
 
-        with reproducible(), each_step(config, self._module.parameters(), shared) as term:
+        with reproducible(), each_step(config, self._module.parameters(), shared) as term, ExitStack() as watch:
+            watch.enter_context(self.carried.watching_steps())
+            watch.enter_context(self._passes.watching(tensors, params, self.carried.notes))
             # The hooks add these. A script that would add them too must not see them.
             object.__setattr__(config, "proximal_mu", 0.0)
             object.__setattr__(config, "correction", None)
             yield finish
+        self.carried.drop_used_gradients()  # a pass without examples has not called `finish`
 
     @contextmanager
     def evaluating(self, params: Params) -> Iterator[None]:
         """Load the job's model, in evaluation mode and without gradients."""
-        self._load(params)
+        tensors = self._load(params)
         self._module.eval()
-        with reproducible(), torch.no_grad():
+        with reproducible(), torch.no_grad(), self._evaluations.watching(tensors):
             yield
 
     def _tensors(self) -> dict[str, Any]:
@@ -161,11 +180,8 @@ class ModuleModel:
         return {entry.name: tensors[entry.key] for entry in sent}
 
     def _load(self, params: Params) -> dict[str, Any]:
-        """Begin a step as a new process would: in the first modes, and without gradients. Return `_tensors`."""
+        """Begin a step with the job's model, and return `_tensors`."""
         torch.backends.cudnn.benchmark = False  # it chooses kernels by their timing, so differently in each process
-        for item in self._modules:
-            _set_modes(item, self._first_modes)
-        self._drop_gradients()
         tensors = self._tensors()
         shapes = {name: stored_view(value) for name, value in tensors.items()}
         check_shapes(params, shapes, "the job's model does not fit the script's")
@@ -176,9 +192,16 @@ class ModuleModel:
             self._module.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
         return tensors
 
-    def _drop_gradients(self) -> None:
-        for item in (*self._modules, *self._optimizers):
-            item.zero_grad(set_to_none=True)
+    def _presets(self) -> Iterator[str]:
+        """Yield the shared tensors that a script may have computed from its data, such as the weights of classes."""
+        tensors = self._tensors()
+        measured = {id(item) for layer in self._module.modules() if _measures(layer) for item in layer.buffers()}
+        for entry in self._entries:
+            value = tensors.get(entry.name)
+            if entry.fate is not roles.Fate.SHARED or value is None or value.requires_grad or id(value) in measured:
+                continue
+            if entry.is_buffer or not is_of_layer(self._module, entry.key, value):
+                yield entry.name
 
     def _check_tensors(self) -> None:
         """Raise `TrainerError` if the training has changed something that the job's model would lose."""
@@ -200,6 +223,11 @@ def _unwrapped(module: Any) -> Any:
     return module
 
 
+def _measures(layer: Any) -> bool:
+    """Return whether a layer has running statistics, which a checkpoint rightly replaces."""
+    return bool(getattr(layer, "track_running_stats", False))
+
+
 def _has_adapter(module: Any) -> bool:
     return "peft" in sys.modules and any(hasattr(layer, "peft_config") for layer in module.modules())
 
@@ -208,16 +236,6 @@ def _check_whole(module: Any) -> None:
     kinds = {type(item).__name__ for item in (*module.modules(), *module.parameters())}
     if sharded := sorted(kinds & _SHARDED):
         raise _MisuseError(f"script.rounds cannot load a model into {sharded[0]}; use DistributedDataParallel")
-
-
-def _warn_of_lost_schedule(keep: Sequence[Any]) -> None:
-    """Warn of the one omission that a trial of a few rounds would miss: a schedule that takes effect late."""
-    optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
-    is_scheduled = any("initial_lr" in group for item in optimizers for group in item.param_groups)
-    known = (torch.optim.Optimizer, torch.nn.Module, torch.amp.GradScaler)
-    may_keep_schedule = any(hasattr(item, "state_dict") and not isinstance(item, known) for item in keep)
-    if is_scheduled and not may_keep_schedule:
-        _log.warning("the optimizer has a learning rate schedule that a restart would begin anew; add it to keep")
 
 
 def _warn_of_new_tokens(module: Any, trained: Iterable[Any]) -> None:

@@ -42,7 +42,8 @@ def rounds(
     if not context().is_federated:
         return (Round(index, start=start) for index in range(alone))
     from fedjob_client.script._session import Declared, job_rounds  # noqa: PLC0415 - slow, and only for jobs
-    from fedjob_client.script._variables import with_variables  # noqa: PLC0415
+    from fedjob_client.script._variables import watch_names, with_variables  # noqa: PLC0415
 
-    keep = with_variables(keep, sys._getframe(1))  # noqa: SLF001 - documented
-    return job_rounds(model, keep, Declared(evaluate, start, class_to_idx), shared, also_shared)
+    frame = sys._getframe(1)  # noqa: SLF001 - documented
+    declared = Declared(evaluate, start, class_to_idx, watch_names(model, frame))
+    return job_rounds(model, with_variables(keep, frame), declared, shared, also_shared)

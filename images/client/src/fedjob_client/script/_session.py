@@ -8,9 +8,12 @@ import os
 import sys
 import traceback
 from collections.abc import Callable, Generator, Iterator, Mapping, MutableMapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
+
+import numpy as np
 
 from fedjob_client import _nondeterminism
 from fedjob_client._library_seeds import seed_libraries
@@ -24,9 +27,11 @@ from fedjob_client.script._context import launch
 from fedjob_client.script._keep import KeptObjects
 from fedjob_client.script._link import link
 from fedjob_client.script._model import ArrayModel, ScriptModel
-from fedjob_client.script._round import Round, checked_figures
-from fedjob_client.trainer import TrainConfig
+from fedjob_client.script._round import Figures, Round, checked_figures
+from fedjob_client.trainer import Array, Params, TrainConfig
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.seeds import evaluation_seed
+from fedjob_protocol.aggregator_api import Notice
 
 
 class Declared(NamedTuple):
@@ -35,6 +40,8 @@ class Declared(NamedTuple):
     evaluate: Callable[[], object] | None
     start: int
     class_to_idx: Mapping[str, int] | None
+    lost_name: Callable[[], str | None]
+    """Returns the variable that had the model, if the script has bound it to something else."""
 
 
 def job_rounds(
@@ -45,8 +52,9 @@ def job_rounds(
         raise _MisuseError("script.rounds runs in a process that the script has started; set torchrunProcesses instead")
     try:
         _claim_loop()
-        shared_model = _model_of(model, keep, shared, also_shared)
-        yield from _Session(shared_model, KeptObjects(keep, shared_model.device()), declared).rounds()
+        shared_model = _model_of(model, keep, declared, shared, also_shared)
+        kept = KeptObjects(keep, shared_model.device(), shared_model.carried)
+        yield from _Session(shared_model, kept, declared).rounds()
     except GeneratorExit:  # after a break, but also while an exception leaves the loop
         link().left_at = script_frames(traceback.extract_stack())
         raise
@@ -60,7 +68,9 @@ def _claim_loop() -> None:
     link().has_loop = True
 
 
-def _model_of(model: Any, keep: Sequence[Any], shared: str | None, also_shared: Sequence[str]) -> ScriptModel:
+def _model_of(
+    model: Any, keep: Sequence[Any], declared: Declared, shared: str | None, also_shared: Sequence[str]
+) -> ScriptModel:
     torch = sys.modules.get("torch")
     if torch and isinstance(model, torch.nn.Module):
         from fedjob_client.script._module import ModuleModel  # noqa: PLC0415 - needs PyTorch
@@ -73,13 +83,18 @@ def _model_of(model: Any, keep: Sequence[Any], shared: str | None, also_shared: 
         )
     if shared not in (None, "all") or also_shared:
         raise _MisuseError("script.rounds shares all arrays of a dict; remove shared and also_shared")
-    return ArrayModel(model)
+    return ArrayModel(model, declared.lost_name)
 
 
 def _seed(seed: int) -> None:
     """Seed all generators that can be reached; secretly if the script adds noise for privacy."""
     seed_libraries(None if privacy_source() else seed)
     seed_training(seed)
+
+
+def _is_close(own: Array, given: Array) -> bool:
+    """Allow for the last bits, in which computed values differ between processors."""
+    return bool(np.allclose(own, given, rtol=1e-4, atol=1e-6 * float(np.abs(own).max(initial=0))))
 
 
 class _Session:
@@ -93,10 +108,13 @@ class _Session:
             raise _MisuseError('class_to_idx has to map names to integers; pass a dict such as {"cat": 0, "dog": 1}')
         self._client = launch().context
         self._rank = launch().rank
+        self._facts = model.facts()
+        self._replaced: tuple[str, ...] = ()
+        self._may_probe = launch().ranks is None  # ranks would have to agree on each further evaluation
 
     def rounds(self) -> Iterator[Round]:
         ready = Ready(
-            model=self._model.facts(),
+            model=self._facts,
             kept_names=self._kept.names,
             can_evaluate=self._evaluate is not None,
             class_to_idx=self._classes,
@@ -113,7 +131,8 @@ class _Session:
         link().round = request.round
         if self._client.column_order:
             self._client.column_order.adopt(request.columns)
-        self._kept.restore(request.kept)  # before the model is loaded, since a kept module may share tensors with it
+        # Before the model is loaded, since a kept module may share tensors with it.
+        self._kept.restore(request.kept, self._model.weights())
         request.kept.clear()  # frees their memory
         if request.training is None:
             result = self._evaluation(request)
@@ -139,6 +158,8 @@ class _Session:
                 )
             num_examples, metrics = figures or (0, {})
             change = finish() if figures is None or num_examples else Change()
+        if request.round == 1 and not self._rank:
+            self._note_replaced(request.params, change.delta)
         return StepResult(
             num_examples=num_examples,
             metrics=metrics,
@@ -148,10 +169,40 @@ class _Session:
             training_reads=frozenset(reads_of(config)),
         )
 
+    def _note_replaced(self, params: Params, delta: Params) -> None:
+        """Notice constants that this client has created with other values than the initial model's."""
+        own = self._model.initial(None)
+        constants = [name for name in self._facts.presets if name in delta and not delta[name].any()]
+        self._replaced = tuple(name for name in constants if not _is_close(own[name], params[name]))
+        if self._replaced:
+            names = shortened(self._replaced, 10)
+            self._model.noticed[Notice.BUFFERS_DIFFER] = f"the initial model has replaced this client's {names}"
+
     def _evaluation(self, request: StepRequest) -> StepResult:
+        with watching_loaders("__iter__") as datasets:
+            figures = self._measure(request)
+        if self._may_probe and (names := self._kept.with_weights(request.params)):
+            self._may_probe = False
+            self._probe(request, names, figures)
+        return StepResult(num_examples=figures.num_examples, metrics=figures.metrics, observed=self._observed(datasets))
+
+    def _probe(self, request: StepRequest, names: Sequence[str], figures: Figures) -> None:
+        """Notice metrics that depend on kept arrays. Unlike a module, these can only be tested by changing them."""
+        other = {}
+        with self._kept.as_at_first(names), suppress(Exception):  # an evaluation that fails without them needs them
+            other = self._measure(request).metrics
+        differing = [name for name, value in figures.metrics.items() if repr(other.get(name)) != repr(value)]
+        if not differing:
+            return
+        again = self._measure(request).metrics  # a duration differs anyway
+        if any(again.get(name) == figures.metrics[name] for name in differing):
+            detail = f"the evaluation depends on the arrays in {shortened(names, 3)}"
+            self._model.noticed.setdefault(Notice.OTHER_WEIGHTS_EVALUATED, detail)
+
+    def _measure(self, request: StepRequest) -> Figures:
         assert self._evaluate is not None  # the client has checked it
         seed = evaluation_seed(seed=self._client.seed, round_number=request.round, index=self._client.index)
-        with self._model.evaluating(request.params), watching_loaders("__iter__") as datasets:
+        with self._model.evaluating(request.params):
             _seed(seed + self._rank)
             result = self._evaluate()
         if self._rank:
@@ -162,8 +213,7 @@ class _Session:
                 '{"accuracy": accuracy, "num_examples": len(held_out)}'
             )
         values = dict(result)
-        num_examples, metrics = checked_figures(values.pop("num_examples"), values)
-        return StepResult(num_examples=num_examples, metrics=metrics, observed=self._observed(datasets))
+        return checked_figures(values.pop("num_examples"), values)
 
     def _observed(self, datasets: Sequence[Any]) -> Observed:
         order = self._client.column_order
@@ -174,4 +224,7 @@ class _Session:
             data_reads=frozenset(reads_of(self._client.data)),
             columns=order.found if order else None,
             numberings=[[numbering for _, numbering in classes_in(dataset)] for dataset in datasets],
+            noticed=dict(self._model.noticed),
+            replaced=self._replaced,
+            is_watched=self._model.is_watched,
         )

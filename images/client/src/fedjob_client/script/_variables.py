@@ -2,7 +2,7 @@
 
 import ctypes
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from numbers import Number
 from types import FrameType
 from typing import Any
@@ -13,6 +13,16 @@ from fedjob_client.errors import _MisuseError
 def with_variables(keep: Sequence[Any], frame: FrameType) -> list[Any]:
     """Replace each name by an object that reads and sets that variable in the script's frame."""
     return [Variable(item, frame) if isinstance(item, str) else item for item in keep]
+
+
+def watch_names(item: Any, frame: FrameType) -> Callable[[], str | None]:
+    """Return a function that gives a former name of an object, once none of its names in a frame is left."""
+
+    def names() -> list[str]:
+        return [name for name, value in {**frame.f_globals, **frame.f_locals}.items() if value is item]
+
+    first = names()
+    return lambda: first[0] if first and not names() else None
 
 
 class Variable:

@@ -34,8 +34,13 @@ def base_parameters(model: Any, entries: Sequence[Entry]) -> Iterator[tuple[str,
     if not constant:
         return
     for key, value in model.named_parameters():
-        if key in constant and (_is_matrix(value) or _belongs_to_layer(model, key)):
+        if key in constant and is_of_layer(model, key, value):
             yield key, value
+
+
+def is_of_layer(model: Any, key: str, value: Any) -> bool:
+    """Return whether a parameter is a layer's weight or bias, and so holds no figure of a site's own."""
+    return _is_matrix(value) or _belongs_to_layer(model, key)
 
 
 def is_readable(value: Any) -> bool:

@@ -36,7 +36,7 @@ def compare_announced(context: Context) -> Step | None:
 
 def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
     """Fail a job in which an evaluation of a round, or a program that has started since, contradicts the trainings."""
-    for client, answer in _evaluations(context, record):
+    for client, answer in evaluations_of(context, record):
         if answer.reason == Reason.CLIENTS_DISAGREE:
             return _failure(context, f"{_program_name(context.job, client)}: {answer.message}")
     return _failure(context, disagreement(_round_signatures(context, record), partial(_program_name, context.job)))
@@ -57,7 +57,7 @@ def with_class_warning(context: Context, status: FederatedJobStatus, record: Rou
     return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
 
 
-def _evaluations(context: Context, record: RoundRecord) -> Iterator[tuple[int, ClientAnswer]]:
+def evaluations_of(context: Context, record: RoundRecord) -> Iterator[tuple[int, ClientAnswer]]:
     """Yield the index and the answer of each program that has evaluated a round."""
     for exchange, replies in context.seen.replies.items():
         if exchange.purpose is not Purpose.EVALUATION or exchange.round != record.round:
@@ -71,7 +71,7 @@ def _evaluations(context: Context, record: RoundRecord) -> Iterator[tuple[int, C
 def _round_signatures(context: Context, record: RoundRecord) -> list[tuple[int, Meaning]]:
     """Return the signatures of a round's trainings and evaluations, and if there are any, those of all ready pods."""
     signatures: list[tuple[int, Meaning]] = [(signature.client, signature) for signature in record.meanings or ()]
-    for client, answer in _evaluations(context, record):
+    for client, answer in evaluations_of(context, record):
         if signature := getattr(answer.value, "meaning", None):
             signatures.append((client, signature))
     if signatures:

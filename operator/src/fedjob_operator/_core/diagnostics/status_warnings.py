@@ -16,6 +16,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.on_demand_warnings import on_demand_warnings
 from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
+from fedjob_operator._core.diagnostics.scripts import script_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.client_state import state_warnings
 from fedjob_operator._core.state.clients import client_title
@@ -67,6 +68,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from _transfer_warnings(job, record)
     if reversal := reversed_objective(job.spec):
         yield "ObjectiveReversed", reversal
+    yield from script_warnings(job, record)
     yield from round_warnings(job, record)
     yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from site_warnings(job, record)

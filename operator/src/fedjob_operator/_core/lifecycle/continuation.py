@@ -14,6 +14,7 @@ from datetime import datetime
 from fedjob_operator._api.resolve import federation_of, has_on_demand_pods
 from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, KeptVolume
 from fedjob_operator._api.volumes import VolumeRecord
+from fedjob_operator._core.diagnostics.scripts import UNTRAINED, ends_untrained
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import ReadRounds
 from fedjob_operator._core.state.conditions import aggregator_status, failed, finish, is_finished, progressing
@@ -141,6 +142,8 @@ def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | Non
         if loss := last_non_finite_loss(status):
             message = f"{loss} is not finite in the last round"
             return finish(status, failed=True, reason=Reason.DIVERGED, message=message, now=context.now)
+        if ends_untrained(status):
+            return finish(status, failed=True, reason=Reason.MODEL_UNCHANGED, message=UNTRAINED, now=context.now)
         reason, message = done
         return finish(status, failed=False, reason=reason, message=message, now=context.now)
     if context.spec.aggregator.storage.read_only:

@@ -21,6 +21,7 @@ from fedjob_operator._api.status import (
     RecentRound,
 )
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after
+from fedjob_operator._core.diagnostics.scripts import is_untrained
 from fedjob_operator._core.diagnostics.status_warnings import non_finite_loss, with_warnings
 from fedjob_operator._core.state.clients import client_title, is_due
 from fedjob_operator._core.state.context import Context
@@ -49,6 +50,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     problem = record.evaluation_problem or missing_objective(spec, record)
     not_finite = non_finite_loss(spec, record, lambda client: client_title(context.job, client))
     row = _recent_round(record, metrics).model_copy(update={"evaluation_problem": problem, "not_finite": not_finite})
+    if is_untrained(spec, status, record):
+        row = row.model_copy(update={"is_untrained": True})
     earlier_warnings = with_restart_warning(spec, status.warnings or ())
     update: dict[str, object] = {
         "rounds": status.rounds.model_copy(update={"committed": record.round}),

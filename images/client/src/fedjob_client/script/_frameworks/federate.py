@@ -28,7 +28,7 @@ def federate(
     Args:
         trainer: A ``Trainer`` of transformers, TRL or Lightning.
         keep: Further state that the training changes, as for `rounds`.
-        class_to_idx: As for `rounds`.
+        class_to_idx: As for `rounds`. Default: the ``label2id`` of the model's ``config``.
         shared: As for `rounds`.
         also_shared: As for `rounds`.
 
@@ -44,12 +44,14 @@ def federate(
 
     keep = with_variables(keep, sys._getframe(1))  # noqa: SLF001 - documented
 
-    def start(model: Any, state: list[Any], evaluate: Any) -> Iterator[Round]:
+    def start(model: Any, state: list[Any], evaluate: Any, loaders: Sequence[Any]) -> Iterator[Round]:
+        from fedjob_client.script._frameworks.labels import labels_of  # noqa: PLC0415 - only for jobs
+
         return rounds(
             model,
             keep=[*keep, *state],
             evaluate=evaluate,
-            class_to_idx=class_to_idx,
+            class_to_idx=labels_of(model, loaders) if class_to_idx is None else class_to_idx,
             shared=shared,
             also_shared=also_shared,
         )

@@ -163,7 +163,6 @@ class _LightningRounds:
 
     def _join(self) -> Pacer:
         trainer = self._trainer
-        refusals.refuse(refusals.of_optimizers(trainer.optimizers))
         loaders = _loaders(trainer.fit_loop)
         limits = [trainer.num_training_batches] * len(loaders)
         examples = _count_examples(loaders, limits, trainer.world_size, "training")
@@ -176,7 +175,7 @@ class _LightningRounds:
             self._validation.setup_data()
             evaluate = self._evaluate
         return Pacer(
-            self._start(trainer.lightning_module, kept, evaluate),
+            self._start(trainer.lightning_module, kept, evaluate, loaders),
             TrainingData(loaders=loaders, examples=examples, steps=steps),
             trainer.optimizers,
             self._horizons,

@@ -12,8 +12,8 @@ from fedjob_client.script._round import Round
 
 log = logging.getLogger(__name__)
 
-StartRounds: TypeAlias = Callable[[Any, list[Any], Callable[[], dict[str, Any]] | None], Iterator[Round]]
-"""Calls `script.rounds` with a trainer's model, state and evaluation, and with the options of the script."""
+StartRounds: TypeAlias = Callable[[Any, list[Any], Callable[[], dict[str, Any]] | None, Sequence[Any]], Iterator[Round]]
+"""Calls `script.rounds` with a trainer's model, state, evaluation and loaders, and with the options of the script."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -37,14 +37,6 @@ def stopped() -> _MisuseError:
     return _MisuseError(f"script.federate: a callback or hook has asked to end the training, which {STOPS}")
 
 
-def of_optimizers(optimizers: Iterable[Any]) -> Iterator[str]:
-    """Yield a problem for each schedule-free optimizer, which rewrites the weights when its mode changes."""
-    for wrapped in optimizers:
-        optimizer = getattr(wrapped, "optimizer", wrapped)
-        if hasattr(optimizer, "eval"):
-            yield f"the optimizer {type(optimizer).__name__} {REPLACES}"
-
-
 def of_transformers(library: ModuleType, trainer: Any, checkpoint: Any, trial: Any) -> Iterator[str]:
     """Yield the problems of a trainer of transformers or TRL, and of the arguments of its ``train``."""
     args = trainer.args

@@ -137,14 +137,13 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
 
     def _join(self, loader: Any) -> Pacer:
         trainer = self._trainer
-        refusals.refuse(refusals.of_optimizers([trainer.optimizer]))
         examples = count_examples(loader, "training")
         steps = math.ceil(len(loader) / trainer.args.gradient_accumulation_steps)
         pin_epoch(loader, lambda: self._progress.epoch)
         kept = [trainer.optimizer, trainer.lr_scheduler, trainer.accelerator.scaler, self._progress]
         evaluate = None if trainer.eval_dataset is None else self._evaluate
         return Pacer(
-            self._start(trainer.model, kept, evaluate),
+            self._start(trainer.model, kept, evaluate, [loader]),
             TrainingData(loaders=[loader], examples=examples, steps=steps),
             [trainer.optimizer],
             self._horizons,

@@ -1,0 +1,109 @@
+"""Tell in ``fedjob try`` whether a script trains and evaluates the job's model.
+
+The script's process notices most faults itself, as it does in a job. This module adds the tests that take further
+passes, or a second client.
+"""
+
+import tempfile
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client._checks.script_restart import after_update, check_script_restart, delta_in_round, halfway
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._program.loading import JobLoader
+from fedjob_client._scripts.trainer import ScriptTrainer
+from fedjob_client._training.wrappers import script_of
+from fedjob_client.errors import SettingsError
+from fedjob_client.settings import trial_settings
+from fedjob_client.trainer import Params
+from fedjob_protocol._messages.script_warnings import UNCHANGED_REMEDY, script_warning
+from fedjob_protocol._messages.trial import TrialOptions
+from fedjob_protocol.aggregator_api import Notice
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+
+MAX_IDLE_ROUNDS: Final = 8
+"""A warm-up, accumulating gradients or a gradient scaler may leave the model alone in the first rounds."""
+
+
+def check_script(
+    job: Loaded, base: Params, delta: Params, training: TrainingConfig, options: TrialOptions
+) -> dict[str, Any]:
+    """Return the verdicts for the trial's results, after round 1 has changed ``base`` by ``delta``.
+
+    Under ``constants`` are the tensors for which `differing_buffers` is worth a second client.
+
+    Raises:
+        SettingsError: The script never changes the model, or has undeclared state.
+    """
+    index = job.config.index
+    if options.must_train and _is_zero(delta):
+        job.call(index, partial(_check_changes, base, training), step=(2, 0))
+    first = _script(job)
+    results: dict[str, Any] = check_script_restart(job, halfway(base, delta), training)
+    notices = {*first.noticed, *_script(job).noticed}
+    needs_test = results["restart"] == "Same" and first.ready.kept_names and not first.observed.is_watched
+    if needs_test and _ignores_model(job, base, delta, training):
+        notices.add(Notice.GLOBAL_MODEL_IGNORED)
+    warnings = [script_warning(notice, job.config.name, first.replaced or ()) for notice in sorted(notices)]
+    if "warning" in results:
+        warnings.append(results["warning"])
+    if warnings:
+        results["warning"] = "\n".join(warnings)
+    constants = [name for name in first.ready.model.presets if name in delta and not delta[name].any()]
+    if constants and Notice.BUFFERS_DIFFER not in notices:
+        results["constants"] = constants
+        job.end_script()  # there may be no memory for it beside the script of `differing_buffers`
+    return results
+
+
+def differing_buffers(config: ClientConfig, base: Params, training: TrainingConfig) -> list[str]:
+    """Train round 1 at a second client; return the warning if it has created other constants than ``base`` has."""
+    print(f"buffers: training {config.name}, to see whether it creates the same constants", flush=True)  # noqa: T201 - the output of the command
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        job = JobLoader(config, trial_settings(Path(folder))).load(config)
+        try:
+            job.call(config.index, lambda job: delta_in_round(job, base, training, 1), step=(1, 0))
+            replaced = _script(job).replaced
+        finally:
+            job.end_script()
+    return [script_warning(Notice.BUFFERS_DIFFER, config.name, replaced)] if replaced else []
+
+
+def _script(job: Loaded) -> ScriptTrainer:
+    script = script_of(job.trainer)
+    assert script is not None
+    return script
+
+
+def _is_zero(delta: Params) -> bool:
+    return not any(array.any() for array in delta.values())
+
+
+def _check_changes(base: Params, training: TrainingConfig, job: Loaded) -> None:
+    for number in range(2, MAX_IDLE_ROUNDS + 1):
+        delta, examples = delta_in_round(job, base, training, number)
+        if not examples or not _is_zero(delta):
+            return
+    raise SettingsError(f"the script has left its model unchanged in {MAX_IDLE_ROUNDS} rounds; {UNCHANGED_REMEDY}")
+
+
+def _ignores_model(job: Loaded, base: Params, delta: Params, training: TrainingConfig) -> bool:
+    """Return whether round 2 ends with the same weights from two global models, without having converged."""
+
+    def trained_from(start: Params) -> Params:
+        change, _ = job.call(job.config.index, lambda job: delta_in_round(job, start, training, 2), step=(2, 0))
+        return after_update(start, change)
+
+    own = after_update(base, delta)
+    result = trained_from(own)
+    progress = _distance(result, own)
+    is_moving = progress > 0.01 * _distance(own, base) > 0
+    return is_moving and _distance(result, trained_from(halfway(base, delta))) < 1e-5 * _distance(own, base)
+
+
+def _distance(first: Params, second: Params) -> float:
+    return float(np.linalg.norm([np.linalg.norm(first[name] - second[name]) for name in first]))

@@ -1,0 +1,48 @@
+"""Find the parameters, optimizers and schedules that a script has created before its loop, wherever it holds them."""
+
+import gc
+from dataclasses import dataclass
+from typing import Any
+
+import torch
+
+from fedjob_client.script._optimizers import attributes_of
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Census:
+    """The live objects of the process."""
+
+    parameters: list[Any]
+    optimizers: list[Any]
+    schedules: list[Any]
+    """Objects with the methods ``step`` and ``state_dict`` that hold an optimizer, as also timm's do."""
+
+
+def take_census() -> Census:
+    """Search all objects, which takes a fraction of a second."""
+    gc.collect()  # the result must not depend on when garbage was last collected
+    objects = gc.get_objects()
+    kinds = {id(type(item)): type(item) for item in objects}
+    stepping = {key for key, kind in kinds.items() if _has_method(kind, "step") and _has_method(kind, "state_dict")}
+    learned = {key for key, kind in kinds.items() if issubclass(kind, torch.nn.Parameter)}
+    steppers = [item for item in objects if id(type(item)) in stepping]
+    return Census(
+        parameters=[item for item in objects if id(type(item)) in learned],
+        optimizers=[item for item in steppers if _is_optimizer(item) and "param_groups" in attributes_of(item)],
+        schedules=[item for item in steppers if _is_schedule(item)],
+    )
+
+
+def _has_method(kind: type, name: str) -> bool:
+    return any(name in vars(base) for base in kind.__mro__)  # `hasattr` could make a lazy class import its library
+
+
+def _is_optimizer(item: Any) -> bool:
+    return issubclass(type(item), torch.optim.Optimizer)
+
+
+def _is_schedule(item: Any) -> bool:
+    if issubclass(type(item), torch.nn.Module) or hasattr(item, "param_groups"):
+        return False
+    return any(map(_is_optimizer, attributes_of(item).values()))

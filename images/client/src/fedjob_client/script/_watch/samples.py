@@ -1,0 +1,73 @@
+"""Compare weights by a few of their values, so that a large model is neither copied nor read."""
+
+import math
+import sys
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client.trainer import Array
+
+SIZE: Final = 256
+FEW: Final = 16
+"""With fewer values, two tensors may be near each other by chance."""
+
+
+def is_weight(value: Any) -> bool:
+    """Return whether a value is an array or a dense tensor of real numbers."""
+    torch = sys.modules.get("torch")
+    if torch and type(value) in (torch.Tensor, torch.nn.Parameter):  # not a lazy, quantised or sharded one
+        is_dense = value.layout == torch.strided and not (value.is_meta or value.is_nested)
+        return bool(is_dense and value.is_floating_point() and value.numel())
+    is_array = isinstance(value, np.ndarray | np.generic) or hasattr(type(value), "__array_namespace__")  # as JAX's
+    return is_array and getattr(value.dtype, "kind", None) == "f" and bool(value.size)
+
+
+def sample(value: Any, like: Any = None) -> Array:
+    """Return about `SIZE` evenly spaced values in float64. A tensor is first rounded to the type of ``like``."""
+    per_axis = math.ceil(SIZE ** (1 / max(sum(size > 1 for size in value.shape), 1)))
+    grid = tuple(slice(None, None, math.ceil(size / per_axis)) for size in value.shape)
+    if not hasattr(value, "detach"):
+        return np.array(value[grid], np.float64).reshape(-1)
+    part = value.detach()[grid].cpu()
+    rounded = part if like is None else part.to(like.dtype)
+    return np.array(rounded.double().numpy()).reshape(-1)
+
+
+def distance(first: Array, second: Array) -> float:
+    """Return the Euclidean distance of two samples."""
+    with np.errstate(all="ignore"):
+        return float(np.linalg.norm(first - second))
+
+
+def is_near(copy: Array, weights: Array) -> bool:
+    """Return whether a sample looks like that of a copy of some weights, which may lag behind them."""
+    return distance(copy, weights) < (0.5 if weights.size >= FEW else 0.01) * distance(weights, 0 * weights)
+
+
+class Lookup:
+    """Finds the tensor of a model that has the values of another one. It samples each only once."""
+
+    def __init__(self, tensors: Mapping[str, Any]) -> None:
+        self._tensors = {name: value for name, value in tensors.items() if is_weight(value)}
+        self._samples: dict[str, Any] = {}
+
+    def name_of(self, value: Any) -> str | None:
+        """Return the name of a tensor that equals a value, in the coarser of their types."""
+        values = None
+        for name in self._of_shape(value.shape):
+            own = self._tensors[name]
+            if name not in self._samples:
+                self._samples[name] = sample(own)
+            if own.dtype == value.dtype:
+                values = sample(value) if values is None else values
+                is_equal = np.array_equal(values, self._samples[name])
+            else:
+                is_equal = np.array_equal(sample(value, like=own), sample(own, like=value))
+            if is_equal:
+                return name
+        return None
+
+    def _of_shape(self, shape: Any) -> Iterable[str]:
+        return (name for name, own in self._tensors.items() if own.shape == shape)
