@@ -15,6 +15,7 @@ from fedjob._federation.proposal_file import read_proposal
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.obstacles import project_obstacles
+from fedjob_protocol._federation.projects import REFRESH_RULE
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 
 
@@ -74,6 +75,8 @@ def propose(name: str, file: Path, cluster: Cluster | None) -> None:
     refusing = [site for site in view.sites if site.verdict is Verdict.REFUSED]
     lines += [f"warning: {line}" for line in project_obstacles(project.name, refusing)]
     lines += [f"note: {note}" for note in gap_notes(project)]
+    if project.refresh and project.name in revisions and len(project.sites) >= MIN_PARTIES:
+        lines.append(f"note: {REFRESH_RULE}")
     if len(project.sites) < MIN_PARTIES:
         lines.append(
             f"note: with fewer than {MIN_PARTIES} sites, sums are not masked, and each site judges its own counts"

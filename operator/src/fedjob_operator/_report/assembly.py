@@ -46,7 +46,7 @@ def report_of(results: JobResults) -> Report:
     rows, table1 = _descriptive_tables(results)
 
     project = project_sample(results, min_count)
-    warnings = [*project_warnings(project), *round_warnings(results), *workload.warnings(results)]
+    warnings = [*project_warnings(results, project), *round_warnings(results), *workload.warnings(results)]
     if is_binary:
         warnings += auc_warnings(results, overall)
     warnings += file_findings.warnings

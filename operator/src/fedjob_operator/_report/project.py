@@ -6,6 +6,7 @@ answer before round 1. The *clearance* is the verdict of their common check, whi
 
 from collections import Counter
 from collections.abc import Iterator
+from datetime import date
 
 from fedjob_operator._api.resolve import project_of
 from fedjob_operator._report.document import ProjectSample
@@ -51,8 +52,14 @@ def project_notes(results: JobResults, project: ProjectSample | None) -> Iterato
         yield "the project's sample has changed since its first analysis, so earlier reports may describe other rows"
 
 
-def project_warnings(project: ProjectSample | None) -> Iterator[str]:
-    """Warn of an exception: hiding small counts does not keep estimates from describing few patients."""
+def project_warnings(results: JobResults, project: ProjectSample | None) -> Iterator[str]:
+    """Warn of a sample without the newest patients, and of an exception, whose estimates may describe few."""
+    if results.clearance and (epoch := results.clearance.last_epoch) is not None:
+        refresh = f"a refresh after {date.fromordinal(epoch)}" if epoch else "a refresh"
+        yield (
+            f"the patients whom {refresh} has added are left out, since the project's rules do not allow this analysis "
+            "with them yet; other analyses may include them; refresh again when the sites have more patients"
+        )
     if project and project.is_exception:
         yield (
             "the sites have granted an exception from the project's rules on small groups; "

@@ -26,6 +26,11 @@ MAX_PROJECT_BYTES: Final = 1 << 20
 MAX_RESEARCHERS: Final = 100
 COORDINATOR: Final = "coordinator"
 """The researcher whose key the hub holds. A project that lists this name also takes jobs from manifests."""
+REFRESH_RULE: Final = (
+    "the patients whom a refresh adds stay out of each analysis until they meet the project's rule by themselves, "
+    "and its report then says so; a refresh cannot be taken back"
+)
+"""For the coordinator and the stewards of a project with masked sums."""
 
 
 class Proposal(Message):

@@ -4,7 +4,7 @@ from typing import Annotated, Final
 
 from pydantic import Field
 
-from fedjob_protocol.wire import Answer, Line
+from fedjob_protocol.wire import Answer, Line, is_absent
 
 MAX_WITHHELD: Final = 10_000
 
@@ -22,3 +22,5 @@ class Clearance(Answer):
     """True if a person at each site has allowed small groups in this analysis."""
     has_changed_cohort: bool = False
     """True if some site has removed or added patients since the project's first analysis."""
+    last_epoch: int | None = Field(default=None, ge=0, exclude_if=is_absent)
+    """Set if the patients of some refresh stay out: the ordinal of the date of the refresh before it, or 0."""

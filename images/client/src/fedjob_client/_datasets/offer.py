@@ -89,6 +89,8 @@ class Offer(Message):
     strict: StrictTerms | None = None
     is_exception: bool = False
     """True if the steward has granted this job an exception from the rules of its project."""
+    last_epoch: int | None = None
+    """Set if the job gets its project's cohort without the rows that were added after this epoch."""
 
     def limited(self, wanted: Wanted) -> Wanted:
         """Restrict the reader's options, so that a job can neither make a row the header, nor use an identifier."""
@@ -102,6 +104,7 @@ class Offer(Message):
             expected=wanted.expected & self.columns,  # only the site's names help to find the header
             released=frozenset(released),
             trusts_names=not job_renames_columns,
+            last_epoch=self.last_epoch,
         )
         if self.strict is None:
             return wanted
@@ -119,6 +122,14 @@ class OfferedData(DataConfig):
 def offer_of(data: DataConfig) -> Offer | None:
     """Return the terms of a site's file; ``None`` for data that the job's owner has."""
     return data.offer if isinstance(data, OfferedData) else None
+
+
+def until_epoch(data: DataConfig, epoch: int | None) -> DataConfig:
+    """Return a project's cohort without the rows that were added after an epoch."""
+    offer = offer_of(data)
+    if offer is None or epoch is None:
+        return data
+    return data.model_copy(update={"offer": offer.model_copy(update={"last_epoch": epoch})})
 
 
 def small_groups_rule(keys: Iterable[str], cell: int, unit: str) -> str:

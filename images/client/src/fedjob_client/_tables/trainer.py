@@ -21,6 +21,7 @@ from typing import Any
 import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.offer import until_epoch
 from fedjob_client._datasets.reading.reader import load_libraries
 from fedjob_client._gpu import cuda_available
 from fedjob_client._tables.declared import blank_summary, manifest_summary, summary_figures
@@ -102,6 +103,9 @@ class TableTrainer:
             self._join()
 
     def _open(self, job: TableJob) -> TableGuard:
+        if job.clearance:
+            data = until_epoch(job.config.data, job.clearance.last_epoch)
+            job = replace(job, config=job.config.model_copy(update={"data": data}))
         return self.workload_part.open_table(job)
 
     def _join(self) -> None:

@@ -1,5 +1,6 @@
 """The ledger does not list the rows of trees, so each site compares them with the project's other analyses."""
 
+import pandas as pd
 import pytest
 
 from tests.unit.client.program.project import sites as harness
@@ -35,3 +36,13 @@ async def test_rows_that_differ_by_one_patient_are_refused(verdict, first, secon
 async def test_equal_rows_are_accepted(verdict):
     for asked in (STUDY, ALL_ROWS, STUDY):
         assert (await verdict(asked)).clearance
+
+
+async def test_trees_and_studies_go_on_after_a_small_refresh(sites):
+    for formula in (STUDY, None):
+        assert (await sites.verdict(formula)).clearance
+    table = harness.patients("north")
+    added = table.tail(6).assign(pressure=lambda rows: rows.pressure + 0.05)
+    pd.concat([table, added]).to_csv(sites.folder / "north" / "patients.csv", index=False)
+    assert (await sites.verdict(STUDY, terms={"refresh": "2026-01-01"})).clearance.last_epoch == 0
+    assert (await sites.verdict(None, terms={"refresh": "2026-01-01"})).clearance

@@ -77,6 +77,18 @@ class Cohort:
             mixed=_rows_of_each(self.mixed, rows),
         )
 
+    def until(self, epoch: int | None) -> "Cohort":
+        """Return the rows that were there in an epoch. The later ones count as not offered yet."""
+        if epoch is None:
+            return self
+        rows = np.flatnonzero(self.since <= epoch)
+        added = self.table.rows - len(rows)
+        flow = self.state.flow
+        steps = {step: getattr(flow, step) - added for step in ("offered", "eligible", "complete")}
+        state = self.state.model_copy(update={"flow": flow.model_copy(update=steps)})
+        earlier = replace(self, state=state).of(rows)
+        return replace(earlier, table=replace(earlier.table, flow=earlier.state.flow))
+
 
 class _StoredColumn(Answer):
     """A `Column` without its arrays."""
@@ -226,7 +238,7 @@ def _assembled(source: str, state: CohortState, layout: _Layout, arrays: Mapping
 
 def read_frozen(folder: Path, wanted: Wanted) -> Table:
     """Return the columns of a cohort that a job wants, as the reader of files would; raise `RefusedError`."""
-    cohort = load_cohort(folder)
+    cohort = load_cohort(folder).until(wanted.last_epoch)
     table = cohort.table
     if wanted.group not in (None, cohort.origin.group):
         problem = "the site's policy names another column of the patient than when the cohort was frozen"

@@ -126,6 +126,8 @@ class Wanted:
     """The column of the patient. It is read as `Table.patients`, even if it is ignored or not offered."""
     split: str | None = None
     """The column with train or test. It is read only as `Table.split`, even if it is ignored or not offered."""
+    last_epoch: int | None = None
+    """For a project's cohort: if set, the rows that later refreshes have added do not exist."""
 
     def with_roles(self, group: Cell | None, split: Cell | None = None) -> "Wanted":
         """Return hints that also read the columns of the patient and of a given split, where these are named."""

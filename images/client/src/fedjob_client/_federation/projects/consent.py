@@ -11,7 +11,7 @@ from fedjob_client._federation.screen import Section, literal, section
 from fedjob_client._policy.mandate import differences
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import OfferedColumn
-from fedjob_protocol._federation.projects import COORDINATOR, Project
+from fedjob_protocol._federation.projects import COORDINATOR, REFRESH_RULE, Project
 from fedjob_protocol._policy.workload import WorkloadPolicy
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_PARTS
@@ -54,7 +54,7 @@ def changes(approved: Project, amended: Project) -> Iterator[str]:
         if path.partition(".")[0] not in (*lists, "keys", "declared", "derived"):
             yield f"{path}: {literal(old)} -> {literal(new)}"
     if amended.refresh != approved.refresh:
-        yield "Your site reads its table again, and adds new patients to the project."
+        yield from _refresh(amended)
 
 
 def pause_lines(cause: str) -> Iterator[str]:
@@ -64,6 +64,12 @@ def pause_lines(cause: str) -> Iterator[str]:
         "If you approve it again, analyses go on. Someone who compares their totals with earlier ones may then work "
         "out the values of single patients, also of one who has withdrawn."
     )
+
+
+def _refresh(project: Project) -> Iterator[str]:
+    yield "Your site reads its table again, and adds new patients to the project."
+    if len(project.sites) >= MIN_PARTIES:
+        yield f"{REFRESH_RULE.capitalize()}."
 
 
 def _list_changes(field: str, old: Sequence[str], new: Sequence[str]) -> Iterator[str]:

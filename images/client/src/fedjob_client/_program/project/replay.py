@@ -6,14 +6,19 @@ each question brings all totals so far, and a `Replay` finds its place among the
 """
 
 from collections.abc import Generator, Mapping, Sequence
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from fedjob_client._tables.pooled.exchange import Verdict
 from fedjob_client.errors import RefusedError
+from fedjob_protocol._messages.screening_api import MAX_COUNTS
 
 Integers: TypeAlias = list[int]
 Outcome: TypeAlias = Verdict | str
 """The verdict of the rules, or the text of an objection that precedes them."""
+_TOO_LARGE: Final = (
+    "project: the analysis does not pass with the patients of the refresh, and is too large to be checked without them "
+    "as well; split it"
+)
 
 
 def with_objections(
@@ -35,6 +40,27 @@ def with_objections(
         totals = (yield step) if step else []
         step = _advanced(rules, totals)
     return step
+
+
+def with_fallback(
+    first: Generator[Integers, Integers, Outcome], second: Generator[Integers, Integers, Outcome]
+) -> Generator[Integers, Integers, Outcome]:
+    """Return the first outcome if it accepts or pauses, and else the second. Both share the sums, which are limited."""
+    step = _advanced(first, None)
+    other = _advanced(second, None)
+    while isinstance(step, list):
+        if not isinstance(other, list) or len(step) + len(other) > MAX_COUNTS:
+            step = _advanced(first, (yield step))
+            other = _TOO_LARGE if isinstance(other, list) else other
+            continue
+        totals = yield [*step, *other]
+        other = _advanced(second, totals[len(step) :])
+        step = _advanced(first, totals[: len(step)])
+    if isinstance(step, Verdict) and (step.refusal is None or step.is_paused):
+        return step
+    while isinstance(other, list):
+        other = _advanced(second, (yield other))
+    return other
 
 
 class Replay:

@@ -19,10 +19,11 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.project_history import LedgerEntry, ProjectHistory, stored_safely
 from fedjob_client._program.project.own_rules import OtherJobs, OwnRules
-from fedjob_client._program.project.replay import Integers, Outcome, Replay, with_objections
+from fedjob_client._program.project.replay import Integers, Outcome, Replay, with_fallback, with_objections
 from fedjob_client._tables.pooled.exchange import Verdict
 from fedjob_client._tables.pooled.judge import judge
 from fedjob_client._tables.pooled.ledger import Ledger
+from fedjob_client._tables.pooled.refresh import EarlierAnalysis, epoch_to_fall_back_on, judge_without_refresh
 from fedjob_client._tables.pooled.submission import Analysis, CohortRows, Terms
 from fedjob_client._tables.workload import cohort_rows
 from fedjob_client.errors import RefusedError
@@ -46,6 +47,8 @@ class _JobRecord(Answer):
     """The site's committed ledger and its pending one, when the job took its turn."""
     terms: ScreeningTerms | None = None
     other_jobs: OtherJobs = OtherJobs()
+    without_refresh: OtherJobs = OtherJobs()
+    """Like `other_jobs`, for the rows of an earlier epoch."""
     acceptance: ScreeningStep | None = None
     gives_cover: bool = False
     """True if this site's patients may hide those of others in the accepted analysis."""
@@ -156,31 +159,45 @@ class SiteScreening:
 
     def _new_replay(self, terms: ScreeningTerms) -> Replay:
         base = self._base(terms)
-        further_models = self._analysis.further_models
-
-        def local_ok(is_pooled: bool, model: str) -> bool:  # noqa: FBT001 - a callable has no keywords
-            return self._own_rules.allow(self._clearance(terms, is_pooled=is_pooled), model, further_models)
-
+        with stored_safely():
+            ledger = Ledger.model_validate_json(base.ledger) if base.ledger else Ledger()
+        epoch = None if terms.is_exception else epoch_to_fall_back_on(ledger, self._analysis, self._rows.epoch)
         if self._begun.terms is None:
             if not self._project.is_exception:  # all sites have begun by now, and no count has left yet
                 self._history.charge(self._job, self._charge)
-            found = self._own_rules.compare(self._clearance(terms, is_pooled=True), further_models)
-            other_jobs = OtherJobs(is_exposed=found.is_exposed or base.is_exposed, objection=found.objection)
-            self._change(terms=terms, other_jobs=other_jobs)
-        other_jobs = self._begun.other_jobs
-        conditions = Terms(
+            without_refresh = OtherJobs() if epoch is None else self._compared(terms, epoch)
+            self._change(terms=terms, other_jobs=self._compared(terms, None), without_refresh=without_refresh)
+
+        rules = judge(ledger, self._analysis, self._rows, self._conditions(terms, None))
+        on_all_rows = with_objections(rules, self._other_jobs(None).flags)
+        if epoch is None:
+            return Replay(on_all_rows)
+        rules = judge_without_refresh(ledger, self._analysis_until(epoch), self._rows, self._conditions(terms, epoch))
+        return Replay(with_fallback(on_all_rows, with_objections(rules, self._other_jobs(epoch).flags)))
+
+    def _compared(self, terms: ScreeningTerms, last_epoch: int | None) -> OtherJobs:
+        clearance = self._clearance(terms, last_epoch, is_pooled=True)
+        found = self._own_rules.compare(clearance, self._analysis.further_models)
+        return OtherJobs(is_exposed=found.is_exposed or self._base(terms).is_exposed, objection=found.objection)
+
+    def _other_jobs(self, last_epoch: int | None) -> OtherJobs:
+        return self._begun.other_jobs if last_epoch is None else self._begun.without_refresh
+
+    def _conditions(self, terms: ScreeningTerms, last_epoch: int | None) -> Terms:
+        def local_ok(is_pooled: bool, model: str) -> bool:  # noqa: FBT001 - a callable has no keywords
+            clearance = self._clearance(terms, last_epoch, is_pooled=is_pooled)
+            return self._own_rules.allow(clearance, model, self._analysis.further_models)
+
+        return Terms(
             min_cell=terms.min_cell,
             min_rows=terms.min_rows,
             max_parameter_ratio=terms.max_parameter_ratio,
-            gives_cover=not other_jobs.is_exposed,
+            gives_cover=not self._other_jobs(last_epoch).is_exposed,
             local_ok=local_ok,
             is_exception=terms.is_exception,
             has_changed=terms.has_changed,
             is_resumed=terms.accepts_change,
         )
-        with stored_safely():
-            ledger = Ledger.model_validate_json(base.ledger) if base.ledger else Ledger()
-        return Replay(with_objections(judge(ledger, self._analysis, self._rows, conditions), other_jobs.flags))
 
     def _base(self, terms: ScreeningTerms) -> LedgerEntry:
         """Return the newest entry that any site has committed."""
@@ -190,13 +207,16 @@ class SiteScreening:
         remedy = "restore the newest copy of the site's state folder, or propose a new project"
         raise RefusedError(f"project: this site has lost a part of the project's history; {remedy}")
 
-    def _clearance(self, terms: ScreeningTerms, *, is_pooled: bool, withheld: tuple[str, ...] = ()) -> Clearance:
+    def _clearance(
+        self, terms: ScreeningTerms, last_epoch: int | None, *, is_pooled: bool, withheld: tuple[str, ...] = ()
+    ) -> Clearance:
         return Clearance(
             is_pooled=is_pooled,
             withheld=withheld,
             min_cell=terms.min_cell,
             is_exception=terms.is_exception,
             has_changed_cohort=terms.has_changed or self._base(terms).has_changed_cohort,
+            last_epoch=last_epoch,
         )
 
     def _accept(self, transcript: Transcript, verdict: Verdict) -> ScreeningStep:
@@ -204,13 +224,15 @@ class SiteScreening:
         record = self._begun
         assert transcript.terms is not None
         base = self._base(transcript.terms)
-        clearance = self._clearance(transcript.terms, is_pooled=verdict.is_pooled, withheld=tuple(verdict.withheld))
+        clearance = self._clearance(
+            transcript.terms, verdict.last_epoch, is_pooled=verdict.is_pooled, withheld=tuple(verdict.withheld)
+        )
         entry = LedgerEntry(
             sequence=base.sequence + 1,
             ledger=verdict.ledger.model_dump_json(by_alias=True, exclude_defaults=True),
             has_changed_cohort=clearance.has_changed_cohort,
             cohort=self._cohort_mark,
-            is_exposed=record.other_jobs.is_exposed,
+            is_exposed=self._other_jobs(verdict.last_epoch).is_exposed,
         )
         acceptance = ScreeningStep(clearance=clearance, digest=digest_of("verdict", transcript, entry.digest))
         if record.acceptance is None:
@@ -247,8 +269,16 @@ class SiteScreening:
 
     @cached_property
     def _analysis(self) -> Analysis:
+        return self._analysis_of(self._rows)
+
+    def _analysis_until(self, epoch: int) -> EarlierAnalysis:
+        cohort = self._cohort.until(epoch)
+        rows = cohort_rows(self._project.document, cohort.table, cohort.since, epoch)
+        return EarlierAnalysis(self._analysis_of(rows), rows)
+
+    def _analysis_of(self, rows: CohortRows) -> Analysis:
         table = self._own_rules.table
-        return table.workload_part.project_analysis(table.config, self._project.document, self._rows)
+        return table.workload_part.project_analysis(table.config, self._project.document, rows)
 
     @cached_property
     def _record(self) -> _JobRecord | None:

@@ -14,7 +14,7 @@ from fedjob_client._tables.pooled.counting import PooledCount
 from fedjob_client._tables.pooled.depth import depths
 from fedjob_client._tables.pooled.exchange import Counts, Dialogue, RuleError, Verdict, add_up
 from fedjob_client._tables.pooled.isolation import IsolationSearch
-from fedjob_client._tables.pooled.ledger import Column, Ledger, unique
+from fedjob_client._tables.pooled.ledger import Column, Ledger, in_all_epochs, last_epoch, unique, until
 from fedjob_client._tables.pooled.submission import CohortRows, Figure, Submission, Terms, columns_of
 from fedjob_protocol._numerics.patients import count_patients
 
@@ -108,8 +108,9 @@ def _remainder(submission: Submission, ledger: Ledger, flags: Counts) -> Submiss
 
 def _before_refresh(ledger: Ledger, submission: Submission) -> Figure:
     """Return the same columns in earlier epochs. They go by site too, since only one site may have added patients."""
-    columns = set(columns_of(submission.required))
-    earlier = (old for old in ledger.pooled if tuple(part for part in old if part.role != "until") in columns)
+    columns = set(map(in_all_epochs, columns_of(submission.required)))
+    own_epoch = last_epoch(submission.analysed)
+    earlier = (old for old in ledger.pooled if in_all_epochs(old) in columns and until(old, own_epoch) == old)
     return Figure("the refresh", tuple(earlier))
 
 

@@ -31,6 +31,8 @@ class Verdict:
     """True if one of them has failed for the first time, which tells the researcher as much as a refusal."""
     is_paused: bool = False
     """True if the cause of the refusal is a change of the cohort, and not this analysis."""
+    last_epoch: int | None = None
+    """Set if the analysis is accepted only without the rows that were added after this epoch."""
 
 
 class RuleError(Exception):

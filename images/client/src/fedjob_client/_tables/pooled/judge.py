@@ -13,7 +13,7 @@ from fedjob_client._tables.pooled import refusals
 from fedjob_client._tables.pooled.by_site import SiteTest, judge_by_site, without_small_models
 from fedjob_client._tables.pooled.counting import PooledCount
 from fedjob_client._tables.pooled.exchange import Counts, Dialogue, RuleError, Verdict, add_up
-from fedjob_client._tables.pooled.ledger import EVERYONE, Ledger, unique
+from fedjob_client._tables.pooled.ledger import EVERYONE, Ledger, unique, until
 from fedjob_client._tables.pooled.submission import Analysis, CohortRows, Figure, Submission, Terms, columns_of
 from fedjob_client.errors import RefusedError
 
@@ -31,18 +31,19 @@ def judge(ledger: Ledger, analysis: Analysis, rows: CohortRows, terms: Terms) ->
     if 0 < ledger.min_cell < terms.min_cell:
         terms = replace(terms, has_changed=True)
     try:
-        current = yield from _up_to_date(ledger.in_epoch(rows.epoch), rows, terms)
+        sample = rows if analysis.earlier_rows is None else analysis.earlier_rows
+        current = yield from _up_to_date(ledger.in_epoch(rows.epoch), rows, sample, terms)
         submission = _submission(current, analysis, terms)
-        if submission.required == (_COHORT,):
+        if len(submission.required) == 1:  # only the cohort
             current = current.with_fields(has_unlisted_sums=True)
         return (yield from _on_its_route(current, submission, rows, terms))
     except (RuleError, RefusedError) as error:
         return Verdict(ledger=ledger, refusal=str(error), is_paused=str(error) == refusals.PAUSED)
 
 
-def _up_to_date(ledger: Ledger, rows: CohortRows, terms: Terms) -> Dialogue[Ledger]:
-    """Ask about the whole cohort, if it is new or has changed."""
-    has_many_values = rows.has_many_values(known=ledger.is_two_valued)
+def _up_to_date(ledger: Ledger, rows: CohortRows, sample: CohortRows, terms: Terms) -> Dialogue[Ledger]:
+    """Ask about the whole cohort, if it is new or has changed. The analysis takes its rows from ``sample``."""
+    has_many_values = sample.has_many_values(known=ledger.is_two_valued)
     own_flags: Counts = {("many values", key): flag for key, flag in has_many_values.items()}
     if terms.has_changed and ledger.by_site:
         own_flags["small group"] = not SiteTest(rows, ledger.by_site, terms.min_cell).passes(ledger.by_site)
@@ -68,7 +69,9 @@ def _submission(ledger: Ledger, analysis: Analysis, terms: Terms) -> Submission:
     spreads = sum(len(fit.spreads) for fit in submission.fits)
     if len(columns) + max(fitted) > MAX_COLUMNS or sum(fitted) > _MAX_FITTED or spreads > MAX_COLUMNS:
         raise RuleError(refusals.too_many_columns(MAX_COLUMNS))
-    return replace(submission, required=(_COHORT, *submission.required))
+    epoch = None if analysis.earlier_rows is None else analysis.earlier_rows.epoch
+    cohort = _COHORT._replace(columns=(until(EVERYONE, epoch),))
+    return replace(submission, required=(cohort, *submission.required))
 
 
 def _on_its_route(ledger: Ledger, submission: Submission, rows: CohortRows, terms: Terms) -> Dialogue[Verdict]:

@@ -40,6 +40,24 @@ def unique(columns: Iterable[Column]) -> tuple[Column, ...]:
     return tuple(dict.fromkeys(columns))
 
 
+def last_epoch(column: Column) -> int | None:
+    """Return the epoch after which a column is 0 in all added rows, if there is one."""
+    return min((int(part.which) for part in column if part.role == "until"), default=None)
+
+
+def in_all_epochs(column: Column) -> Column:
+    """Return a column without its last epoch."""
+    return tuple(part for part in column if part.role != "until")
+
+
+def until(column: Column, epoch: int | None) -> Column:
+    """Return a column with 0 in the rows that were added after an epoch. Only its earliest such limit is kept."""
+    limits = [limit for limit in (last_epoch(column), epoch) if limit is not None]
+    if not limits:
+        return column
+    return product(in_all_epochs(column), [Part("until", which=str(min(limits)))])
+
+
 def fingerprint(*question: object) -> str:
     """Return a short name for a question, for `Ledger.settled`."""
     return digest_of("settled", *question)[-32:]
@@ -84,20 +102,17 @@ class Ledger(Message):
 
     def in_epoch(self, epoch: int) -> "Ledger":
         """Return the ledger after a refresh. The earlier sums lack the new rows, so their columns are 0 there."""
-        if epoch == self.epoch:
-            return self
-        old_rows = [Part("until", which=str(self.epoch))]
+        is_refreshed = epoch != self.epoch
 
         def restricted(columns: Iterable[Column]) -> tuple[Column, ...]:
-            return tuple(product(column, old_rows) for column in columns)
+            return tuple(until(column, self.epoch if is_refreshed else None) for column in columns)
 
-        return Ledger(
+        ledger = self.with_fields(is_two_valued={}, settled=()) if is_refreshed else self
+        return ledger.with_fields(
             by_site=restricted(self.by_site),
             pooled=restricted(self.pooled),
             waived=restricted(self.waived),
             waived_by_site=restricted(self.waived_by_site),
             empty=restricted(self.empty),
-            has_unlisted_sums=self.has_unlisted_sums,
-            min_cell=self.min_cell,
             epoch=epoch,
         )

@@ -25,6 +25,11 @@ LOCAL_RULES: Final = (
 )
 SEPARABLE: Final = "; a model without strata by site needs fewer patients"
 NO_COVER: Final = "; some site has summed these rows in another job or project, so its patients do not count here"
+MIXED_EPOCHS: Final = (
+    "earlier analyses have used it with the few patients of a refresh, and other terms without them; keep to the terms "
+    "of one kind, refresh again when the sites have more patients"
+)
+WITH_REFRESH: Final = "; it was tried both with and without the patients of the refresh"
 
 
 def in_model(model: str, refusal: str) -> str:

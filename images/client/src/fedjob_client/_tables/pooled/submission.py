@@ -164,6 +164,8 @@ class Analysis:
 
     further_models: tuple[str, ...] = ()
     """The names of its models, apart from the main one."""
+    earlier_rows: CohortRows | None = None
+    """Set if it takes only the rows that the cohort had in an earlier epoch."""
 
     def submission(self, ledger: Ledger) -> Submission:  # noqa: ARG002 - workloads need it
         """Return the columns; raise `RefusedError`, at all sites alike, if they cannot be listed."""

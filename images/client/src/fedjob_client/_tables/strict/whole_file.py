@@ -87,7 +87,8 @@ class WholeFile:
 def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | None) -> WholeFile:
     """Read a local file of ``table`` or ``csv``, whose column ``group`` names the patient; raise `DataError`."""
     if path_of(data).name == COHORT_FILE:
-        return of_cohort(load_cohort(path_of(data).parent), offer.strict.withheld if offer.strict else frozenset())
+        cohort = load_cohort(path_of(data).parent).until(offer.last_epoch)
+        return of_cohort(cohort, offer.strict.withheld if offer.strict else frozenset())
     from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
     from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
     from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
