@@ -21,6 +21,7 @@ from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
 
+WHAT_LEAVES: Final = "What leaves this site"
 _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own statistics.",
     Allowance.UNEQUAL_WEIGHTS: "Sites may have different weights. A total can then show small values of this site.",
@@ -33,7 +34,7 @@ def described(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -
     sections = section("What it computes", computation_lines(analysis, policy, mandate))
     sections += section("With whom", _partners(analysis))
     if mandate is not None:
-        sections += section("What leaves this site", _sent(analysis, policy))
+        sections += section(WHAT_LEAVES, _sent(analysis, policy))
         sections += section("How that is protected", _protection(policy, mandate))
     return sections
 
@@ -70,7 +71,7 @@ def exception_lines(researcher: str, reason: str, refused: tuple[str, str] | Non
         yield f"- {refusal}"
         yield "That names only the first group that has failed. An exception also covers any others."
     else:
-        yield "No joint refusal of this analysis is on record here. Ask the researcher which group is too small."
+        yield "No joint refusal of this analysis is on record here."
     yield "If all sites approve, this one analysis runs although it has small groups, or differs little from another."
     yield "Its totals and its report can then show the values of single patients, also of yours."
 

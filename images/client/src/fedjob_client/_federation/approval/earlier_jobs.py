@@ -11,10 +11,15 @@ from fedjob_protocol.config import ClientConfig
 
 def check_against_earlier(store: JobStore, record: JobRecord, config: ClientConfig) -> None:
     """Raise `RefusedError` if the workload objects. A job that has started, or has an exception, is not compared."""
-    if record.start or _is_exception(record):
+    if record.start or record.asks_exception:
         return
-    for objection in policy_of(config).project_objections(config, list(_earlier(store, record, config.project))):
+    for objection in objections_from_earlier(store, record, config):
         raise RefusedError(f'project: {objection}, or ask the stewards for an exception, with exception="your reason"')
+
+
+def objections_from_earlier(store: JobStore, record: JobRecord, config: ClientConfig) -> list[str]:
+    """Return the workload's objections to a job, given the project's earlier ones."""
+    return list(policy_of(config).project_objections(config, list(_earlier(store, record, config.project))))
 
 
 def _earlier(store: JobStore, record: JobRecord, project: str | None) -> Iterator[ClientConfig]:
@@ -24,12 +29,7 @@ def _earlier(store: JobStore, record: JobRecord, project: str | None) -> Iterato
         notice = other.notice
         has_report = other.start is not None and notice.state is not JobState.FAILED
         is_other = other.project == project and notice.uid != record.notice.uid
-        if is_other and has_report and not _is_exception(other):
+        if is_other and has_report and not other.asks_exception:
             analysis = store.analysis(notice.uid, notice.analysis)
             if analysis:
                 yield analysis.config
-
-
-def _is_exception(record: JobRecord) -> bool:
-    request = record.notice.request
-    return request is not None and request.exception is not None

@@ -98,6 +98,11 @@ class JobRecord(Answer):
         return self.notice.request.researcher if self.notice.request else None
 
     @property
+    def asks_exception(self) -> bool:
+        """True if the job's request asks for an exception from its project's rules."""
+        return self.notice.request is not None and self.notice.request.exception is not None
+
+    @property
     def run(self) -> int:
         """The number of the current run, from 1."""
         return len(self.earlier_runs) + 1

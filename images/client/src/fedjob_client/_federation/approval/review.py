@@ -9,6 +9,7 @@ A job's *record* is what the site's *agent* has stored about it, with the hub's 
 project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`` say which of the two is meant.
 """
 
+import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -18,12 +19,14 @@ from fedjob_client._federation.approval.assessment import Assessment, assess, if
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
 from fedjob_client._federation.approval.description import (
+    WHAT_LEAVES,
     changes,
     described,
     exception_lines,
     runs_foreign_code,
     summary_of,
 )
+from fedjob_client._federation.approval.earlier_jobs import objections_from_earlier
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._federation.approval.rosters import other_rosters
 from fedjob_client._federation.approval.summary import summary_lines
@@ -41,7 +44,8 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
-from fedjob_client.errors import DataError, RefusedError, SettingsError
+from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError
+from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobState, Verdict
@@ -134,6 +138,8 @@ class Review:
         if prospect.mandate and record.is_open and not prospect.mandate.project:  # a project's rules need all sites
             trial, refusal = findings(policy, prospect.mandate, self._folder.state_dir)
             sections += section("A trial on this site's rows (the trial itself sends nothing)", trial)
+        elif prospect.mandate and record.is_open and record.asks_exception:
+            sections = self._with_exception_facts(sections, record, policy, prospect.mandate)
         current = assess(self._store, record, policy, self._folder.trust())
         can_approve = record.is_open and prospect.mandate is not None and current != prospect
         if current.verdict is Verdict.REFUSED:
@@ -368,6 +374,28 @@ class Review:
             rosters = other_rosters(self._store, record, analysis)
             sections += section("What it reveals together with earlier jobs", rosters, needs_attention=True)
         return sections
+
+    def _with_exception_facts(
+        self, sections: list[Section], record: JobRecord, policy: SitePolicy, mandate: Mandate
+    ) -> list[Section]:
+        """Put the rules that an exception waives, and the site's own groups, in place of the general outputs."""
+        prepare_environment(os.environ)  # has to come before NumPy is imported
+        from fedjob_client._federation.approval.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
+
+        title = "What it would show of your patients"
+        try:
+            objections, groups = exception_facts(policy, mandate)
+        except ClientError as error:
+            return [*sections, Section(title, [f"That cannot be computed: {error}"], needs_attention=True)]
+        objections += objections_from_earlier(self._store, record, mandate.config)
+        rules = [f"- {objection}" for objection in objections]
+        facts = section(title, groups, needs_attention=True)
+        facts += section(
+            "Which rules on its form it breaks, in the words for the researcher", rules, needs_attention=True
+        )
+        request, *others = sections
+        is_replaced = bool(groups) and not runs_foreign_code(mandate.analysis)
+        return [request, *facts, *(part for part in others if not (is_replaced and part.title == WHAT_LEAVES))]
 
     def _differences(self, record: JobRecord, prospect: Assessment) -> list[Section]:
         """Return the section on what has changed since the job's last approval, if anything has."""

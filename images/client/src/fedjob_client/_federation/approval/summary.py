@@ -42,7 +42,9 @@ def _built_in(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     yield from purpose_and_columns(policy, mandate)
     yield "What runs: the job brings no code."
     model = "a model trained on your data, and " if config.traits.trains else ""
-    yield f"What leaves: {model}statistics such as counts and sums, but no rows. The full list is below."
+    is_exception = mandate.project is not None and mandate.project.is_exception
+    details = "They may be about single patients." if is_exception else "The full list is below."
+    yield f"What leaves: {model}statistics such as counts and sums, but no rows. {details}"
     if secure_aggregation(config.privacy):
         yield "Who sees it: the coordinator, who gets the sums as totals over the sites (secure aggregation)."
         yield "  The other sites get pooled statistics, the final model and the report."

@@ -1,7 +1,8 @@
 """Get a job's consent screen for the steward's page.
 
-The screen of an open job outside projects includes a trial on the site's rows. That loads NumPy and the site's
-trainers, and changes the environment that the agent's members inherit. So this module then runs as a process.
+The screen of an open job outside projects includes a trial on the site's rows, and that of an exception their groups.
+That loads NumPy and the site's trainers, and changes the environment that the agent's members inherit. So this module
+then runs as a process.
 """
 
 import hashlib
@@ -26,7 +27,7 @@ TRIAL_SECONDS: Final = 600
 def job_screen(folder: AgentFolder, record: JobRecord) -> Screen:
     """Describe a job, and remember that it was shown; raise `ClientError`."""
     job = f"job/{record.notice.uid}"
-    if record.project or not record.is_open:
+    if not record.is_open or (record.project and not record.asks_exception):
         return Review(folder).screen(job)
     command = [sys.executable, "-P", "-m", __name__, str(folder.state_dir), job]
     try:

@@ -14,7 +14,7 @@ selects fewer, even for a site that subtracts its own part. The rule does not co
 Start with `judge`, which has the steps from an analysis to its verdict. `ledger` has the earlier columns, and
 `submission` the new ones. `counting` exchanges the masked counts, which come from `depth`, `explanation` and
 `fit_count`. `by_site` and `withdrawal` concern sums that show one site's part, and test them with `isolation`.
-`refresh` keeps new patients out of an analysis that does not pass with them.
+`refresh` keeps new patients out of an analysis that does not pass with them. `own_groups` informs a steward.
 `alone` has the rules of a project whose sites are too few to count together.
 
 These modules do no I/O, and know no formulas.
