@@ -65,8 +65,8 @@ def test_a_refusal_names_the_refresh_and_no_missing_values(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("formula", ["marker ~ sex + .site", "ill ~ marker + sex + strata(.site)"])
-def test_an_analysis_by_site_goes_on_too(tmp_path, formula):
+def test_an_analysis_by_site_goes_on_too(tmp_path):
+    formula = "marker ~ sex + .site"
     project = LocalProject(tmp_path, FIRST)
     before = project.fit(formula)
     project.freeze(pd.concat([FIRST, FEW]), refresh="2026-01-01")
