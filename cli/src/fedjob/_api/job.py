@@ -26,7 +26,7 @@ from fedjob._api.run import Run, launch, start_of
 from fedjob._api.trainers import locate, locate_strategy
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import Code
-from fedjob._local.locations import local_path, location, without_slash
+from fedjob._local.locations import data_location, local_path, location, without_slash
 from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.checks import check_here, home_of, own_modules
 from fedjob._manifest.draft import draft_examples, draft_tables
@@ -117,7 +117,7 @@ def tables_request(
     if sites is not None and not is_by_site:
         raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
     return TablesRequest(
-        tables=[location(cast("StrPath", file)) for file in files],
+        tables=[data_location(cast("StrPath", file)) for file in files],
         site_names=site_names,
         parameters=data,
         folder=Path.cwd(),

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from fedjob._errors import EXIT_FAILED, StorageError, UsageError, file_errors
+from fedjob_protocol._storage.connection_strings import NO_DATABASE, is_connection_string
 from fedjob_protocol._storage.object_urls import url_parts, url_problem
 
 if TYPE_CHECKING:
@@ -29,6 +30,14 @@ def location(path: str | os.PathLike[str]) -> Location:
     if not key or text.endswith("/"):
         raise UsageError(f"{text} is a folder; add the name of the file")
     return text
+
+
+def data_location(path: str | os.PathLike[str]) -> Location:
+    """Return the `location` of a site's data; raise `UsageError` for a connection to a database."""
+    found = location(path)
+    if isinstance(found, Path) and is_connection_string(os.fspath(found)):
+        raise UsageError(f"a path looks like a connection with a password: {NO_DATABASE}")
+    return found
 
 
 def without_slash(path: str | os.PathLike[str]) -> str:

@@ -22,6 +22,7 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._validation.rules import local_problems
 from fedjob_protocol._registry.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._storage.connection_strings import NO_DATABASE, is_connection_string
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_problem
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol._user_code.scripts import find_script
@@ -88,7 +89,8 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
     problems = []
     for field, path in _locations(job).items():
         if not is_object_url(path) and not (folder / path).exists():
-            problems.append(Problem(field, url_problem(path) or f"there is no {folder / path}"))
+            problem = NO_DATABASE if is_connection_string(path, folder) else f"there is no {folder / path}"
+            problems.append(Problem(field, url_problem(path) or problem))
     data = job.spec.data
     if data and data.name in DATA_SETS_WITH_PATH:
         lacks_path = data.path is None and _reads_default_path(job, data.name)

@@ -77,7 +77,7 @@ class ModelError(ClientError):
 
 
 class StoreUnreachableError(ClientError):
-    """An object store does not answer. The client is started again, or asked again if it is a member."""
+    """An object store or a database does not answer. The client is started again, or asked again if it is a member."""
 
     reason = Reason.TRANSFER_FAILED
 

@@ -16,6 +16,7 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._runtime.process import EXIT_USAGE
+from fedjob_protocol._storage.connection_strings import is_connection_string
 
 NO_OPTION: Final = Parameter(parse=False)
 """Marks a field that only the program sets, such as a token: other users can read a command line."""
@@ -94,7 +95,10 @@ def program(name: str, *, prefix: str = "FEDJOB_", epilogue: str | None = None) 
     """Return the command line of a program. The environment variable of ``--log-level`` is ``{prefix}LOG_LEVEL``."""
 
     def refuse(error: CycloptsError) -> NoReturn:
-        sys.stderr.write(f"{name}: {error} See --help.\n")  # one line, for logs; cyclopts would draw a box
+        # A connection string without quotes falls apart into arguments, which the error would list.
+        has_password = any(map(is_connection_string, getattr(error, "unused_tokens", None) or ()))
+        text = "an unknown argument may hold a password; a database's URL must have none." if has_password else error
+        sys.stderr.write(f"{name}: {text} See --help.\n")  # one line, for logs; cyclopts would draw a box
         sys.exit(EXIT_USAGE)
 
     return App(

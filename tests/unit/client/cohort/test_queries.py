@@ -2,20 +2,32 @@
 
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
 import yaml
 
+import fedjob
+from fedjob_client._cohort import changes, source
+from fedjob_client._cohort.program import outcome_json
+from fedjob_client._datasets import databases
+from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
+from fedjob_client._datasets.reading.frozen import CohortOrigin, store_cohort
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client._datasets.reading.reader import read_table
+from fedjob_client._federation.offer import catalogue
 from fedjob_client._federation.offer.catalogue import site_offer
-from fedjob_client._federation.offer.draft import draft_policy
+from fedjob_client._federation.offer.changes import read_change
+from fedjob_client._federation.offer.commands import _named_paths
+from fedjob_client._federation.offer.draft import absolute, draft_policy
+from fedjob_client._federation.offer.snapshot import take_snapshot
 from fedjob_client._federation.options import named_path
-from fedjob_client.errors import DataError, SettingsError
-from tests.unit.client.cohort.clinic import COLUMNS, Clinic, patients
+from fedjob_client.errors import DataError, SettingsError, StoreUnreachableError
+from fedjob_protocol._runtime.options import program
+from tests.unit.client.cohort.clinic import COLUMNS, LATER, Clinic, patients
 from tests.unit.client.policy.strict_member import ACCEPTED, Member, training
 
 ALL = "SELECT * FROM patients"
@@ -113,22 +125,178 @@ def test_a_database_needs_a_query(database):
         drafted_entry(database)
 
 
-@pytest.mark.parametrize(
-    "url",
-    [
-        "postgresql://ada:finch@127.0.0.1/db",
-        "postgres://ada:fi/n?finch@127.0.0.1/db",
-        "postgresql://127.0.0.1/db?user=ada&pass%77ord=finch",
-        "postgresql+psycopg://ada:finch@127.0.0.1/db",
-        "host=127.0.0.1 password=finch",
-        "jdbc:postgresql://127.0.0.1/db?password=finch",
-    ],
-)
+CONNECTIONS = [
+    "postgresql://ada:finch@127.0.0.1/db",
+    "postgres://ada:fi/n?finch@127.0.0.1/db",
+    "postgresql://ada:finch/db",
+    "postgresql://127.0.0.1/db?user=ada&pass%77ord=finch",
+    "postgresql://127.0.0.1/db;password=finch",
+    "postgresql+psycopg://ada:finch@127.0.0.1/db",
+    "PostgreSQL://ada:finch@127.0.0.1/db",
+    "host=127.0.0.1 password=finch",
+    "password = 'finch' host = 127.0.0.1",
+    "127.0.0.1:5432:db:ada:finch",
+    "jdbc:postgresql://127.0.0.1/db?password=finch",
+    "jdbc:sqlserver://127.0.0.1;user=ada;password=finch",
+    "jdbc:oracle:thin:ada/finch@127.0.0.1:1521:db",
+    "ada/finch@127.0.0.1/db",
+    "ada:finch@tcp(127.0.0.1)/db",
+    "mysql://ada:finch@127.0.0.1/db",
+    "Driver={SQL Server};Server=127.0.0.1;Uid=ada;Pwd={finch}",
+    "Data Source=127.0.0.1;User ID=ada;Password=finch #1",
+]
+
+
+@pytest.mark.parametrize("url", CONNECTIONS)
 def test_a_password_is_refused_and_not_repeated(tmp_path, url):
-    for attempt in (lambda: named_path(f"patients={url}"), lambda: Clinic(tmp_path, path=url, query=ALL)):
-        with pytest.raises(SettingsError, match="postgresql://USER@HOST") as error:
+    attempts = [
+        lambda: named_path(f"patients={url}"),
+        lambda: named_path(url),
+        lambda: _named_paths([f"patients={url}"]),
+        lambda: _named_paths([url]),
+        lambda: absolute(read_change(f"data.patients.path={url}")),
+        lambda: Clinic(tmp_path, path=url, query=ALL),
+        lambda: fedjob.Job.from_tables([url], label="ill"),
+    ]
+    for attempt in attempts:
+        with pytest.raises((SettingsError, fedjob.UsageError)) as error:
             attempt()
         assert "finch" not in str(error.value)
+
+
+def test_a_connection_without_quotes_is_not_repeated(capsys):
+    app = program("client")
+    app.default(lambda *, data="": data)
+    with pytest.raises(SystemExit):
+        app(["--data", "patients=host=127.0.0.1", "password=finch"])
+    assert capsys.readouterr().err.startswith("client: an unknown argument may hold a password; a database's URL")
+
+
+@pytest.mark.parametrize("path", ["exports/ada@clinic.csv", "key=7/rows.csv"])
+def test_a_file_may_look_like_a_connection(tmp_path, path):
+    (tmp_path / path).parent.mkdir()
+    patients().to_csv(tmp_path / path, index=False)
+    assert Clinic(tmp_path, path=path).policy.data["patients"].path == str(tmp_path / path)
+
+
+@pytest.mark.parametrize("url", ["postgresql:///db?host=/run/db", "postgres://ada@[::1]:1,b:2/db?passfile=/secrets/a"])
+def test_a_url_without_a_password_is_taken(url):
+    assert named_path(f"patients={url}") == ("patients", url)
+
+
+CODES = "SELECT *, CASE age % 3 WHEN 0 THEN '250.1' WHEN 1 THEN '250.10' ELSE '401.9' END AS code FROM patients"
+
+
+def test_codes_that_spell_one_number_stay_apart(database):
+    code = columns_of(database, CODES)["code"]
+    assert code.levels == ("'250.1'", "'250.10'", "'401.9'")
+    assert np.bincount(code.values).tolist() == np.bincount(patients().age % 3).tolist()
+    assert set(columns_of(database, CODES, numeric={"code"})["code"].values) == {250.1, 401.9}
+
+
+def test_texts_that_a_policy_calls_numbers_stay_numbers(tmp_path, database):
+    clinic = Clinic(tmp_path, path=database, query=CODES, offer={"age": {}, "code": {"kind": "Number"}})
+    clinic.freeze(columns=("age", "code"))
+    assert set(clinic.cohort().table.columns["code"].values) == {250.1, 401.9}
+
+
+def test_a_rule_for_one_code_leaves_its_lookalike(database):
+    form = FileFormat(recode={"code": {"values": {"250.10": "second"}}})
+    table = read_table(Path(local_table(database, CODES)), form, Wanted(categorical=frozenset({"code"})))
+    assert table.columns["code"].levels == ("250.1", "401.9", "second")
+
+
+def test_a_draft_takes_a_few_texts_of_digits_for_codes(database):
+    query = "SELECT age, CAST(age % 4 AS text) AS stage, CAST(weight AS text) AS mass FROM patients"
+    offer = drafted_entry(database, f"data.patients.query={query}")["offer"]
+    assert [offer[name]["kind"] for name in ("stage", "mass")] == ["Category", "Number"]
+
+
+def freeze_as_in_release_4(clinic, monkeypatch, **fields):
+    """That release had only the untyped file, and stored no flag."""
+    with monkeypatch.context() as patch:
+        patch.setattr(source, "local_table", lambda *place: str(untyped_twin(Path(local_table(*place)))))
+        clinic.freeze(**fields)
+    cohort = clinic.cohort()
+    origin = CohortOrigin.model_validate(cohort.origin.model_dump(exclude={"keeps_types"}))
+    store_cohort(clinic.projects / "risk", replace(cohort, origin=origin))
+
+
+def assert_old_cohort_goes_on(clinic, monkeypatch, column):
+    """Its rows stay through a refresh, and a patient who has withdrawn does not return to a new project."""
+    monkeypatch.setattr(changes, "_run_child", outcome_json)
+    columns = (*COLUMNS, column)
+    freeze_as_in_release_4(clinic, monkeypatch, columns=columns)
+    clinic.forget(f"weight={patients().weight[0]}")
+    clinic.send_sums()
+    weights = clinic.weights()
+    clinic.freeze(columns=columns, refresh=LATER)
+    clinic.freeze("next", columns=columns)
+    assert len(weights) == 199
+    assert clinic.weights() == clinic.weights("next") == weights
+    return [clinic.cohort(name).table.columns[column] for name in ("risk", "next")]
+
+
+def test_a_cohort_keeps_the_reading_with_which_it_was_frozen(tmp_path, database, monkeypatch):
+    old, new = assert_old_cohort_goes_on(Clinic(tmp_path, path=database, query=CODES), monkeypatch, "code")
+    assert set(old.values) == {250.1, 401.9}
+    assert len(new.levels) == 3
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        """SELECT age FROM patients WHERE "opt-out" <> 'yes'""",
+        'SELECT age, "sexe" FROM patients',
+        "SELECT * FROM agreed",
+    ],
+)
+def test_sqlite_takes_no_unknown_name_for_a_text(database, query):
+    with closing(sqlite3.connect(database)) as connection:
+        connection.execute("""CREATE VIEW "agreed" AS SELECT age FROM patients WHERE "opt-out" <> 'yes'""")
+    with pytest.raises(DataError, match=r"name in double quotes, but there is no such column: (opt-out|sexe)"):
+        local_table(database, query)
+    right = """SELECT "age" AS "a""b" FROM "patients" WHERE mrn <> '"' -- "a remark"\n;"""
+    assert len(columns_of(database, right)['a"b'].values) == 200
+
+
+def test_a_locked_database_is_an_outage(database, monkeypatch):
+    monkeypatch.setattr(databases, "CONNECT_SECONDS", 0)
+    with closing(sqlite3.connect(database)) as writer:
+        writer.execute("BEGIN EXCLUSIVE")
+        with pytest.raises(StoreUnreachableError, match="database is locked"):
+            local_table(database, ALL)
+    assert len(columns_of(database, ALL)["age"].values) == 200
+
+
+def test_unavailable_data_are_read_again_after_a_growing_pause(tmp_path, monkeypatch):
+    clinic = Clinic(tmp_path, path="absent.db", query=ALL)
+    monkeypatch.setattr(catalogue, "read_profiles", lambda *_, **__: {})
+    snapshots = [None]
+    for _ in range(8):
+        snapshots.append(take_snapshot(clinic.policy, clinic.state, snapshots[-1]))
+    assert [snapshot.retry_seconds for snapshot in snapshots[1:]] == [15, 30, 60, 120, 240, 480, 600, 600]
+
+
+def test_the_size_of_the_batches_does_not_matter(database, monkeypatch):
+    query = "SELECT *, CASE WHEN age < 30 THEN 7 WHEN age < 88 THEN 0.5 END AS dose FROM patients ORDER BY age"
+    whole = Path(local_table(database, query)).read_bytes()
+    monkeypatch.setattr(databases, "_BATCH_CELLS", 24)
+    assert Path(local_table(database, query)).read_bytes() == whole
+
+
+def test_too_many_cells_are_refused_before_they_are_read(database, monkeypatch):
+    monkeypatch.setattr(databases, "MAX_SHEET_CELLS", 29_999)
+    monkeypatch.setattr(databases, "_BATCH_CELLS", 700)
+    monkeypatch.setattr(databases, "_COUNTED_CELLS", 700)
+    with pytest.raises(DataError, match="has 30,000 cells or more"):  # reading would first notice 30,100
+        local_table(database, "SELECT a.age FROM patients AS a, patients AS b; -- all pairs")
+
+
+def test_too_much_text_is_refused(database, monkeypatch):
+    monkeypatch.setattr(databases, "MAX_RESULT_CHARACTERS", 1000)
+    with pytest.raises(DataError, match="characters of text or more, the limit is 1,000"):
+        local_table(database, ALL)
 
 
 def test_the_query_of_a_custom_trainer_stays_its_parameter(tmp_path, database):

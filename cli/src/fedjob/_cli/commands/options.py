@@ -12,7 +12,7 @@ from typing_extensions import override
 from fedjob._cli.commands.root import PLUGIN
 from fedjob._engine.security import INSECURE_VARIABLE, Security, parse_address
 from fedjob._errors import FedjobError, UsageError
-from fedjob._local.locations import local_path, location, without_slash
+from fedjob._local.locations import data_location, local_path, location, without_slash
 
 
 class PathType(click.Path):
@@ -24,6 +24,8 @@ class PathType(click.Path):
     def __init__(self, *, objects: bool = False, prefixes: bool = False, **checks: Any) -> None:
         super().__init__(path_type=Path, **checks)
         self._parse = location if objects else local_path
+        if objects and checks.get("exists"):
+            self._parse = data_location
         self._takes_prefixes = prefixes
 
     @override

@@ -55,7 +55,7 @@ def apply_project(order: FreezeOrder, min_cell: int) -> None:
 
 
 def _anew(old: Cohort | None, order: FreezeOrder, forgotten: Sequence[PatientKeys], min_cell: int) -> Cohort:
-    source = SourceTable(order.source)
+    source = SourceTable(order.source, old)
     if old and old.state.definition.data == order.project.data:
         _check_none_returns(old, source, forgotten)
     keys = definition_of(order.project).columns
@@ -72,7 +72,7 @@ def _after_sums(
     if not is_refresh and order.rules.items() <= old.state.rules.items():  # it only drops columns
         return with_state(old, definition=definition, rules=order.rules, missing=old_shares)
 
-    source = SourceTable(order.source)
+    source = SourceTable(order.source, old)
     keys = definition.columns.union(old.table.columns)  # later analyses are compared with those of dropped columns
     new = candidate_of(source, order, keys, np.ones(source.whole.rows, dtype=bool), min_cell)
     places = _places_in_source(old, new.cohort, source)

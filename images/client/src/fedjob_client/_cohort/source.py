@@ -13,6 +13,7 @@ import numpy as np
 
 from fedjob_client._cohort.orders import CohortSource
 from fedjob_client._datasets.cohort_state import PatientKeys
+from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
 from fedjob_client._datasets.reading.formats import read_grid
 from fedjob_client._datasets.reading.frozen import Cohort, CohortOrigin
@@ -32,13 +33,15 @@ from fedjob_protocol.config import DataConfig
 
 
 class SourceTable:
-    """One reading of a source. Its methods raise `ClientError`."""
+    """One reading of a source, for a new cohort or a ``stored`` one. Its methods raise `ClientError`."""
 
-    def __init__(self, source: CohortSource) -> None:
+    def __init__(self, source: CohortSource, stored: Cohort | None = None) -> None:
         assert source.offer.strict is not None
         self.terms = source.offer.strict
         self._offer = source.offer
-        self._file = Path(local_table(source.path, source.query))
+        keeps_types = stored is None or stored.origin.keeps_types
+        file = Path(local_table(source.path, source.query))
+        self._file = file if keeps_types else untyped_twin(file)
         self._version = file_version(self._file)
         data = DataConfig(name=TABLE, path=str(self._file), parameters=source.parameters)
         self.settings = table_settings(data)
@@ -50,6 +53,7 @@ class SourceTable:
             marked=tuple(sorted(varying)),
             keys=self.whole.keys,
             keys_in_file=self.whole.keys_in_file,
+            keeps_types=keeps_types,
         )
         self.marks = self.marks_by(self.origin.marked)
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
+from fedjob_client._datasets.database_urls import RESULT_SUFFIX, untyped_twin
 from fedjob_client._datasets.offer import OfferedData
 from fedjob_client._datasets.reading.catalogs import catalog_locations
 from fedjob_client._datasets.scratch import Scratch
@@ -60,13 +61,16 @@ def local_table(location: str, query: str | None) -> str:
     name = hashlib.sha256(f"{location}\0{query}".encode()).hexdigest()
     try:
         with _lock:
-            file = _scratch().path / f"{name}.parquet"
-            DOWNLOAD_ORIGINS[str(file)] = location
+            file = _scratch().path / f"{name}{RESULT_SUFFIX}"
+            twin = untyped_twin(file)
+            DOWNLOAD_ORIGINS.update({str(file): location, str(twin): location})
             fresh = file.with_suffix(".new")
-            export_query(database, query, fresh)
+            fresh_twin = file.with_suffix(".new-twin")
+            export_query(database, query, fresh, fresh_twin)
+            fresh_twin.replace(twin)
             return str(fresh.replace(file))
-    except DataError as error:
-        raise DataError(f"{location}: {error}") from None
+    except (DataError, StoreUnreachableError) as error:
+        raise type(error)(f"{location}: {error}") from None
     except OSError as error:
         remedy = "set TMPDIR to a folder with room for it"
         raise DataError(f"{location}: the result cannot be stored: {error.strerror or error}; {remedy}") from None

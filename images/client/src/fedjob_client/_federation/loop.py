@@ -362,7 +362,7 @@ class Agent:
         if (policy := self._policy) is None:
             return
         if self._snapshot is None or await _is_outdated(self._snapshot, policy):
-            self._snapshot = await asyncio.to_thread(take_snapshot, policy, self._folder.state_dir)
+            self._snapshot = await asyncio.to_thread(take_snapshot, policy, self._folder.state_dir, self._snapshot)
             self._wake.set()  # verdicts depend on the files too
         await self._until(lambda: self._notice is not None)
         if policy != self._policy:

@@ -5,6 +5,7 @@ of the client imports this module, so it imports little. The docstrings of the f
 """
 
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -18,6 +19,7 @@ from fedjob_client.settings import state_folder
 from fedjob_protocol._codes.routes import MEMBER_PORT
 from fedjob_protocol._runtime.options import CommandSettings, between
 from fedjob_protocol._runtime.user import keep_files_private
+from fedjob_protocol._storage.connection_strings import is_connection_string, without_password
 from fedjob_protocol._storage.object_urls import is_object_url
 from fedjob_protocol.config import Device
 
@@ -93,13 +95,22 @@ class AgentOptions(CommandSettings):
         return {name: value.absolute() if isinstance(value, Path) else value for name, value in fields.items()}
 
 
+def check_source(text: str) -> None:
+    """Raise `SettingsError` if a value of ``--data`` has a URL or a connection that a site cannot use."""
+    name, _, path = text.partition("=")
+    if problem := source_problem(path):
+        raise SettingsError(f"--data: {problem}")
+    is_without_name = not re.fullmatch(r"[\w .-]*", name) or name.strip().lower() in ("password", "pwd")
+    if is_without_name and is_connection_string(text):
+        raise SettingsError(f"--data {without_password(text)}: expected NAME=PATH")
+
+
 def named_path(text: str) -> tuple[str, str]:
     """Parse a value of ``--data`` into the data set's name, and its URL or absolute path."""
     name, _, path = text.partition("=")
     if not name or not path:
-        raise SettingsError(f"--data {text}: expected NAME=PATH")
-    if problem := source_problem(path):
-        raise SettingsError(f"--data {name}: {problem}")
+        raise SettingsError(f"--data {without_password(text)}: expected NAME=PATH")
+    check_source(text)
     if is_object_url(path) or is_database_url(path):
         return name, path
     if not Path(path).exists():

@@ -207,7 +207,7 @@ def _resolved(site: SitePolicy, name: str, file: Path) -> SiteData:
     reader = declared_format(site, name)
     where = f"{file}: data.{name}"
     _check_offer(site, name, where)
-    _check_urls(site.data[name], where)
+    _check_urls(site.data[name], file.parent, where)
     entry = _with_query(site, name, where)
     parameters = entry.model_extra or {}
     # Without statistics, "table" may be a name that a custom trainer knows.
@@ -259,12 +259,12 @@ def _check_offer(site: SitePolicy, name: str, where: str) -> None:
         raise SettingsError(f"{where}: offer needs `strict: true`, and `name: table` in this entry")
 
 
-def _check_urls(entry: SiteData, where: str) -> None:
+def _check_urls(entry: SiteData, folder: Path, where: str) -> None:
     parameters = entry.model_extra or {}
     # A custom trainer may open any other URL in testPath itself.
     test_urls = [parameters[key] for key in TEST_PATHS if is_object_url(str(parameters.get(key)))]
     for path in (entry.path, *test_urls):
-        if isinstance(path, str) and (problem := source_problem(path)):
+        if isinstance(path, str) and (problem := source_problem(path, folder)):
             raise SettingsError(f"{where}: {problem}")
 
 

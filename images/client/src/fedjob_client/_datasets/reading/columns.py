@@ -19,6 +19,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from fedjob_client._datasets.reading.codes import has_lookalike_codes, quoted_codes
 from fedjob_client._datasets.reading.dates import read_days
 from fedjob_client._datasets.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_client._datasets.reading.keys import (
@@ -57,6 +58,7 @@ class Columns:
 
     def __init__(self, grid: Grid, settings: FileFormat, notes: list[str], remedy: str = "") -> None:
         self._grid = grid
+        self._settings = settings
         self._notes = notes
         self._remedy = remedy
         self._numerals = Numerals(grid, settings, notes)
@@ -75,6 +77,8 @@ class Columns:
         if kind is None and facts.kind:
             return replace(column, kind=facts.kind)
         self._notes.extend(f"column {name!r} {note} (data.parameters.recode)" for note in facts.notes)
+        if kind is not Kind.NUMBER and has_lookalike_codes(self._grid, place):
+            return self._read_codes(place, kind)
         has_words = kind is Kind.CATEGORY or (kind is None and facts.is_labelled)
         values = None if has_words else self._numerals.read(place)
         if values is None or np.isnan(values).all():
@@ -145,6 +149,14 @@ class Columns:
             is_gap = pc.is_in(pc.utf8_lower(cells), pa.array([*self._declared_gaps]))
             grid = grid.changed(place, pc.if_else(is_gap, "", cells))
         return read_days(grid, place, self._numerals.is_gap, self._notes)
+
+    def _read_codes(self, place: int, kind: Kind | None) -> Column:
+        """Read texts such as 250.1 and 250.10 as different words."""
+        problem = "has different texts for one number, so it is read as codes in quotes"
+        self._notes.append(f"column {self._grid.name(place)!r} {problem} (data.parameters.numeric)")
+        cells = quoted_codes(self._grid.columns[place], kept=self._declared_gaps or ())
+        grid = self._grid.changed(place, cells, is_declared_text=False, is_labelled=True)  # never numbers
+        return Columns(grid, self._settings, self._notes, self._remedy).read(place, kind)
 
     def _check_formulas(self, place: int) -> None:
         """Raise `DataError` if a cell is a workbook's formula without a result."""

@@ -43,6 +43,8 @@ class CohortOrigin(Answer):
     """Like `keys`, all columns of the source, but before the policy has renamed any."""
     left_out: tuple[PatientKeys, ...] = ()
     """The patients who were removed after a sum had left. Adding one again would show the others."""
+    keeps_types: bool = False
+    """False if release 0.4.0 has frozen the cohort. A query is then read as it was, so that no row seems changed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -49,9 +49,12 @@ class _Facts:
     """True if some cells are `_UNCALCULATED`."""
     is_converted: bool = False
     """True if its numbers are computed, so that none is a code for a missing value, such as 999."""
+    is_declared_text: bool = False
+    """True if a database has given it as texts, which may be codes although they look like numbers."""
 
 
 _NO_FACTS: Final = _Facts()
+_DECLARED_TEXTS: Final = _Facts(is_declared_text=True)
 _DURATIONS: Final = _Facts(title="days", notes=("has durations, which are read in days",))
 
 

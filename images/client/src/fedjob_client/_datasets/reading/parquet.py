@@ -13,12 +13,14 @@ import pyarrow.compute as pc
 import pyarrow.parquet
 
 from fedjob_client._datasets.reading.dates import DAY_SECONDS
-from fedjob_client._datasets.reading.grid import _DURATIONS, Arrow, Grid, as_numpy
+from fedjob_client._datasets.reading.grid import _DECLARED_TEXTS, _DURATIONS, Arrow, Grid, as_numpy
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.limits import MAX_PARQUET_CELLS, MAX_ROWS, check_limit
 from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client.errors import DataError, one_line
 
+DECLARED_TEXT: Final = {b"fedjob": b"text"}
+"""The metadata of a column that a database has given as texts."""
 _INDEXES: Final = ("__index_level_", "__null_dask_index__")
 """Row numbers of pandas and Dask."""
 _DELTAS: Final = frozenset({"DELTA_LENGTH_BYTE_ARRAY", "DELTA_BYTE_ARRAY"})
@@ -53,11 +55,12 @@ def _unpacked(content: bytes, most_bytes: int) -> Arrow:
         check_limit(sum(map(_text_bytes, table.columns)), most_bytes, "bytes unpacked", "divide it")
         types = {column.path: str(column.logical_type).upper() for column in file.schema}
         kept = [
-            (name, cells)
-            for name, cells in zip(table.column_names, table.columns, strict=True)
-            if not name.startswith(_INDEXES)
+            (field, _decoded(cells, types.get(field.name)))
+            for field, cells in zip(table.schema, table.columns, strict=True)
+            if not field.name.startswith(_INDEXES)
         ]
-        return pa.table([_decoded(cells, types.get(name)) for name, cells in kept], [name for name, _ in kept])
+        schema = pa.schema([field.with_type(cells.type).with_nullable(True) for field, cells in kept])
+        return pa.table([cells for _, cells in kept], schema=schema)
     except (pa.ArrowException, OSError, ValueError) as error:
         raise DataError(f"cannot be read as parquet; write it again ({one_line(error)})") from None
 
@@ -100,6 +103,7 @@ def _grid(table: Arrow, wanted: Wanted) -> Grid:
         raise DataError("has no example")
     columns = [_cells(name, cells, wanted) for name, cells in zip(table.column_names, table.columns, strict=True)]
     facts = {place: _DURATIONS for place, cells in enumerate(table.columns) if pa.types.is_duration(cells.type)}
+    facts |= {place: _DECLARED_TEXTS for place, field in enumerate(table.schema) if field.metadata == DECLARED_TEXT}
     # The header's line is 0, since parquet has names but no lines. `facts` are the columns' metadata.
     return Grid(names=table.column_names, columns=columns, header=0, line_of=lambda row: row + 1, facts=facts)
 

@@ -20,9 +20,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from fedjob_client._datasets.reading.codes import has_lookalike_codes
 from fedjob_client._datasets.reading.columns import Columns
 from fedjob_client._datasets.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
-from fedjob_client._datasets.reading.keys import GAPS, key_among, name_key, value_key
+from fedjob_client._datasets.reading.keys import GAPS, folded, key_among, name_key, value_key
 from fedjob_client._datasets.reading.objects import _without_mark, cells_of
 from fedjob_client._datasets.reading.options import Cell, ColumnRule, FileFormat, Wanted
 from fedjob_client.errors import DataError, RefusedError
@@ -41,6 +42,7 @@ def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) 
     if settings.recode and job_renames_columns:  # new names would turn the site's rules to other columns
         raise RefusedError("data: the site recodes this table, so only its policy may set columns")
     rules = _by_place(grid, settings.recode, wanted)
+    grid = _with_stated_numbers(grid, rules, wanted)
     labelled_places = [place for place, facts in grid.facts.items() if facts.labels]
     for place in sorted({*rules, *labelled_places}):
         name, rule = rules.get(place, (grid.name(place), ColumnRule()))
@@ -57,6 +59,20 @@ def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) 
             if parts:
                 notes.append(f"column {name!r} is read with a rule: {parts} (data.parameters.recode)")
     return _renamed(grid, {place: name for place, (name, rule) in rules.items() if rule.source is not None})
+
+
+def _with_stated_numbers(grid: Grid, rules: Mapping[int, tuple[str, ColumnRule]], wanted: Wanted) -> Grid:
+    """Let a database's texts count as numbers where the policy or the job says that they are."""
+    for place in [place for place, facts in grid.facts.items() if facts.is_declared_text]:
+        name, _ = rules.get(place, (grid.name(place), None))
+        key = name_key(name)
+        terms = (wanted.offered or {}).get(key)
+        is_stated = key in wanted.numeric or (terms is not None and terms.kind is Kind.NUMBER)
+        if is_stated and key not in wanted.categorical:
+            note = "has different texts for one number, such as 1.1 and 1.10; if they are codes, make it a category"
+            notes = (note,) if has_lookalike_codes(grid, place) else ()
+            grid = grid.changed(place, is_declared_text=False, notes=notes)
+    return grid
 
 
 def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> dict[int, tuple[str, ColumnRule]]:
@@ -158,7 +174,12 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
     distinct_cells, codes = distinct(cells)
     texts = distinct_cells.to_pylist()
     keys = [_key(text, settings) for text in texts]
-    replacements = _replacements(texts, keys, rule, labels, settings)
+    if has_lookalike_codes(grid, place):  # a rule for 250.1 must not hit 250.10
+        exact = {**rule.values, **dict.fromkeys(map(str, rule.missing), "")}
+        by_spelling = {folded(old): value for old, value in exact.items()}
+        replacements = [by_spelling.get(folded(text)) for text in texts]
+    else:
+        replacements = _replacements(texts, keys, rule, labels, settings)
     unreplaced = {key for key, value in zip(keys, replacements, strict=True) if key and value is None}
     all_have_labels = bool(unreplaced) and unreplaced <= labels.keys()
     is_labelled = uses_labels and len(labels) > 1 and all_have_labels

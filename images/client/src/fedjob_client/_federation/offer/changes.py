@@ -15,6 +15,7 @@ from fedjob_client._federation.offer.yaml_text import Document, comments, is_off
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.policy_file import parse_policy
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._storage.connection_strings import without_password
 
 _PART: Final = r'"(?:[^"\\]|\\.)*"|[^."=]+'
 """One name of a key: in double quotes, or without dots, quotes and equals signs."""
@@ -43,18 +44,19 @@ def dotted_key(*path: str) -> str:
 
 def read_change(text: str) -> Change:
     """Parse ``KEY=VALUE``, whose value is YAML; raise `SettingsError`."""
+    shown = without_password(text)
     match = _SETTING.fullmatch(text.strip())
     if match is None:
-        raise SettingsError(f"{text!r}: expected KEY=VALUE, such as statistics.minCell=10")
+        raise SettingsError(f"{shown!r}: expected KEY=VALUE, such as statistics.minCell=10")
     key, value_text = match.groups()
     try:
         path = tuple(map(_unquoted, re.findall(_PART, key)))
         value = parse_policy(value_text)
         if comments(value_text):
-            raise SettingsError(f"{text!r}: # begins a comment; put the value in quotes")
+            raise SettingsError(f"{shown!r}: # begins a comment; put the value in quotes")
         return Change(path, value)
     except ValueError as error:
-        raise SettingsError(f"{text!r} cannot be read: {error}") from None
+        raise SettingsError(f"{shown!r} cannot be read: {error}") from None
 
 
 def _unquoted(part: str) -> str:

@@ -10,10 +10,11 @@ from typing import Annotated, Literal, TypeAlias
 
 from cyclopts import App, Parameter
 
-from fedjob_client._federation.options import FolderOptions
+from fedjob_client._federation.options import FolderOptions, check_source
 from fedjob_client._federation.terminal import require_consent, say
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.system import escape_unencodable_output
+from fedjob_protocol._storage.connection_strings import without_password
 from fedjob_protocol.wire import printable
 
 _Repeated: TypeAlias = Annotated[tuple[str, ...], Parameter(show_default=False, allow_config=False)]
@@ -92,7 +93,8 @@ def _named_paths(texts: Sequence[str]) -> dict[str, str]:
     for text in texts:
         name, _, path = text.partition("=")
         if not path or name in paths:
-            raise SettingsError(f"--data {text}: expected NAME=PATH, and each name once")
+            raise SettingsError(f"--data {without_password(text)}: expected NAME=PATH, and each name once")
+        check_source(text)
         paths[name] = path
     return paths
 

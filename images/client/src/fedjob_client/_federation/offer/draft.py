@@ -15,6 +15,7 @@ from os.path import expanduser
 from pathlib import Path, PurePath
 from typing import Any, Final
 
+from fedjob_client._datasets.database_urls import source_problem
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.offer.catalogue import is_data_name, stated_offer
@@ -222,6 +223,8 @@ def absolute(change: Change) -> Change:
         case ("bases", *below):
             return Change(change.path, _with_folders(change.value, is_folder=bool(below)))
         case ("data", _, field) if field in ("path", *TEST_PATHS):
+            if field == "path" and isinstance(change.value, str) and (problem := source_problem(change.value)):
+                raise SettingsError(f"{change.key}: {problem}")
             is_local_file = isinstance(change.value, str) and not url_parts(change.value)
             return Change(change.path, _absolute_path(change.value)) if is_local_file else change
         case _:

@@ -337,6 +337,9 @@ def _columns(
         is_in_policy = key in terms or key in declared
         if not is_in_policy and cells.patients(place) is not None:  # an id that repeats would pass for a category
             column = replace(column, kind=Kind.IDENTIFIER)
+        is_text_of_digits = grid.facts_of(place).is_declared_text and column.kind is Kind.NUMBER
+        if not is_in_policy and is_text_of_digits and 2 < len(np.unique(column.values[~gaps(column)])) <= MAX_LISTED:
+            column = cells.read(place, Kind.CATEGORY)  # a database's few texts are codes, and get no slope
         profiles[key] = _column(grid, place, column, terms.get(key), min_cell)
         if column.kind in (Kind.NUMBER, Kind.CATEGORY):
             usable[key] = column

@@ -16,6 +16,7 @@ import numpy as np
 from xxhash import xxh3_64_intdigest
 
 from fedjob_client._datasets.cohort_state import COHORT_FILE
+from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.offer import Offer, StrictTerms
 from fedjob_client._datasets.reading.frozen import Cohort, load_cohort
 from fedjob_client._datasets.reading.keys import name_key
@@ -102,7 +103,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     wanted = wanted.with_roles(group)
     patients = None
     with naming(str(data.path)):  # puts the path before the message of an error
-        grid = read_grid(path_of(data), form, wanted, notes=[])
+        grid = read_grid(untyped_twin(path_of(data)), form, wanted, notes=[])
         renamed = recoded(grid, form, wanted, notes=[])
         if wanted.group is not None:
             group_position = place_of(renamed, wanted.group, "group", is_secret=True)
