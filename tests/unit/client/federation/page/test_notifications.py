@@ -3,12 +3,14 @@
 import email
 import email.policy
 import logging
+import ssl
 
 import pytest
 from aiosmtpd.controller import Controller
 
 from fedjob_client._federation.page.notifications import notify_once, send_test
 from fedjob_client.errors import SettingsError
+from tests.support.certificates import make_certificate
 from tests.support.tcp_ports import free_port
 from tests.unit.client.federation.projects.site import a_project
 
@@ -16,6 +18,12 @@ pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Appr
 
 
 class Mailbox(list):
+    async def handle_RCPT(self, _server, _session, envelope, address, _options):  # noqa: N802 - the library's name
+        if not address.endswith("@north.invalid"):
+            return "554 5.7.1 Relay access denied for sesame"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
     async def handle_DATA(self, _server, _session, envelope):  # noqa: N802 - the library's name
         self.append(email.message_from_bytes(envelope.content, policy=email.policy.default))
         return "250 OK"
@@ -40,7 +48,7 @@ def test_each_recipient_hears_once_of_each_decision_although_another_fails(site,
     assert not notify_once(site.folder)
     site.propose()
     other.status = 500
-    with pytest.raises(SettingsError, match="line 1: the message was not delivered"):
+    with pytest.raises(SettingsError, match="line 1: the message was not delivered: the service answers HTTP 500"):
         notify_once(site.folder)
     other.status = 200
     assert notify_once(site.folder)
@@ -80,3 +88,28 @@ def test_a_wrong_recipient_is_named_without_its_password(site, other, caplog, ca
     with pytest.raises(SettingsError, match=r"notify\.txt, line 2") as caught:
         send_test(site.folder)
     assert "sesame" not in str(caught.value) + caplog.text + capfd.readouterr().err
+
+
+def test_a_refusal_has_the_servers_codes_but_not_its_text(site, mails):
+    closed = f"mailto://127.0.0.1:{free_port()}?smtp=127.0.0.1&from=a@north.invalid&to=b@north.invalid"
+    write_recipients(site, mails.url.replace("steward@north", "steward@south"), closed)
+    with pytest.raises(SettingsError, match=r"recipient \(SMTP 554 5\.7\.1\).*line 2: .* refused") as caught:
+        send_test(site.folder)
+    assert "sesame" not in str(caught.value)
+
+
+def test_no_password_goes_to_a_server_with_an_untrusted_certificate(site, tmp_path):
+    logins = []
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(make_certificate(tmp_path))
+    settings = {"tls_context": context, "authenticator": lambda *login: logins.append(login)}
+    server = Controller(Mailbox(), hostname="127.0.0.1", port=free_port(), server_hostname="localhost", **settings)
+    addresses = "smtp=127.0.0.1&from=a@north.invalid&to=b@north.invalid"
+    write_recipients(site, f"mailtos://me:sesame@127.0.0.1:{server.port}?{addresses}")
+    server.start()
+    try:
+        with pytest.raises(SettingsError, match=r"certificate is not trusted \(self.signed certificate"):
+            send_test(site.folder)
+    finally:
+        server.stop()
+    assert not logins

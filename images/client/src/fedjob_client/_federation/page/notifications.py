@@ -6,7 +6,6 @@ sending and storing repeats it. A notification has nothing from the site's data,
 """
 
 import hashlib
-import logging
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
@@ -14,6 +13,7 @@ from typing import Final
 
 from fedjob_client._federation.approval.review import Review
 from fedjob_client._federation.folder import AgentFolder, read_record, write_record
+from fedjob_client._federation.page.delivery_causes import collected_causes
 from fedjob_client._federation.page.waiting import Pending, pending_decisions
 from fedjob_client._federation.projects.cohorts import watched_files
 from fedjob_client._federation.screen import literal
@@ -135,13 +135,15 @@ def _text(news: Sequence[Pending], url: str) -> str:
 
 def _deliver(folder: AgentFolder, url: str, subject: str, text: str) -> str | None:
     """Send one message; return the problem if that fails."""
-    logging.getLogger("apprise").disabled = True  # its messages may quote the URL
-    import apprise  # noqa: PLC0415 - slow, and most agents never need it
-
-    sender = apprise.Apprise(asset=apprise.AppriseAsset(app_id="fedjob", app_desc="fedjob", async_mode=False))
-    if not sender.add(url):
-        return "this is no URL of Apprise; write one such as mailtos://USER:PASSWORD@HOST?to=ADDRESS"
     title = f"{folder.site} in the federation {folder.hub.federation}: {subject}"
-    if not sender.notify(title=title, body=text, body_format=apprise.NotifyFormat.TEXT):
-        return "the message was not delivered; check the server's name and port, the user and the password"
-    return None
+    with collected_causes() as causes:
+        import apprise  # noqa: PLC0415 - slow, and most agents never need it
+
+        sender = apprise.Apprise(asset=apprise.AppriseAsset(app_id="fedjob", app_desc="fedjob", async_mode=False))
+        if not sender.add(url):
+            return "this is no URL of Apprise; write one such as mailtos://USER:PASSWORD@HOST?to=ADDRESS"
+        causes.clear()
+        if sender.notify(title=title, body=text, body_format=apprise.NotifyFormat.TEXT):
+            return None
+    cause = causes[0] if causes else "check the server's name and port, the user and the password"
+    return f"the message was not delivered: {cause}"
