@@ -43,3 +43,10 @@ def test_a_unit_keeps_the_settings_of_gpus_and_models_and_names_what_may_be_secr
         assert f"\n# {name} is not copied" in text
     assert "sesame" not in text
     assert "EDITOR" not in text
+
+
+@pytest.mark.parametrize("has_nvidia", [False, True])
+def test_only_a_machine_with_nvidias_helper_may_gain_privileges(has_nvidia):
+    agent = {"federation": "heart", "site": "lab", "user": "me", "python": "/bin/python", "environment": {}}
+    lines = systemd_unit(Path("/state"), has_nvidia=has_nvidia, **agent).splitlines()
+    assert ("NoNewPrivileges=yes" in lines) is not has_nvidia

@@ -6,6 +6,7 @@ imports this module, so each command imports its work only when it runs.
 
 import asyncio
 import os
+import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -282,7 +283,9 @@ def service(*, run: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions
         if os.name == "nt":
             say(*write_task(folder.state_dir, environment=os.environ, **agent))
         else:
-            unit = systemd_unit(folder.state_dir, user=_owner(folder.enrolment_file), environment=os.environ, **agent)
+            has_nvidia = shutil.which("nvidia-modprobe") is not None
+            user = _owner(folder.enrolment_file)
+            unit = systemd_unit(folder.state_dir, user=user, environment=os.environ, has_nvidia=has_nvidia, **agent)
             say(*unit.splitlines())
 
 

@@ -33,15 +33,23 @@ RestartPreventExitStatus={dismissed}
 # The agent stops its members itself, and starts one again that has run out of memory.
 KillMode=mixed
 OOMPolicy=continue
-NoNewPrivileges=yes
+{privileges}
 UMask=0077
 
 [Install]
 WantedBy=multi-user.target"""
+_WITH_NVIDIA: Final = "# NoNewPrivileges is not set, since CUDA runs the setuid program nvidia-modprobe after a boot."
 
 
 def systemd_unit(
-    state_dir: Path, *, federation: str, site: str, user: str, python: str, environment: Mapping[str, str]
+    state_dir: Path,
+    *,
+    federation: str,
+    site: str,
+    user: str,
+    python: str,
+    environment: Mapping[str, str],
+    has_nvidia: bool = False,
 ) -> str:
     """Return the unit that starts the agent of a folder; raise `SettingsError` if systemd could not read it."""
     if re.search(r"""["'\\]""", python):
@@ -60,6 +68,7 @@ def systemd_unit(
         variables="".join(variables),
         secrets=_escape_glob(_literal(str(state_dir / ENVIRONMENT_FILE))),
         dismissed=EXIT_DISMISSED,
+        privileges=_WITH_NVIDIA if has_nvidia else "NoNewPrivileges=yes",
     )
 
 
