@@ -23,6 +23,8 @@ class FlatStore:
         self.sent = lambda body: body
         """Returns the part of a download that arrives."""
         self.upload_bytes_per_second = 1e12
+        self.refusal = lambda _path: None
+        """Returns the status, code and message with which an upload is refused."""
         self.handler = partial(_Handler, self)
 
 
@@ -49,13 +51,22 @@ class _Handler(BaseHTTPRequestHandler):
 
     do_HEAD = do_PUT = do_GET  # noqa: N815
 
+    def do_POST(self):
+        self.answer(200, b"<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+
+    def do_DELETE(self):
+        self.answer(204)
+
     def write(self, key):
         body, size = bytearray(), int(self.headers["Content-Length"])
         while piece := self.rfile.read(min(size - len(body), 1 << 14)):
             body += piece
             time.sleep(len(piece) / self.store.upload_bytes_per_second)
         is_new_only = self.headers["If-None-Match"] == "*" or self.headers["x-goog-if-generation-match"] == "0"
-        if is_new_only and key in self.store.objects:
+        if refusal := self.store.refusal(self.path):
+            status, code, message = refusal
+            self.answer(status, f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode())
+        elif is_new_only and key in self.store.objects:
             self.answer(412)
         else:
             self.store.objects[key] = bytes(body)

@@ -13,6 +13,7 @@ from fedjob_client._datasets.downloads import local_copy
 from fedjob_client.errors import DataError, StoreUnreachableError
 from fedjob_protocol._storage.object_errors import ObjectError
 from fedjob_protocol._storage.object_store import RETRIES, Remote
+from tests.stores.conftest import SECRET
 
 CLOUDS = pytest.mark.parametrize("study", ["s3://study", "gs://study", "az://study"])
 
@@ -136,3 +137,20 @@ def test_the_time_limit_of_an_upload_grows_with_its_size(flat, study):
     flat.upload_bytes_per_second = 10_000
     with pytest.raises(ObjectError, match="unreachable"):
         Remote(f"{study}/model", silence_seconds=0.05, least_bytes_per_second=1e9).upload(file)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "text", "words"),
+    [
+        (403, "SignatureDoesNotMatch", "", r"denied.* \(HTTP 403, SignatureDoesNotMatch\)$"),
+        (400, "KMS.DisabledException", "", r"\(HTTP 400, KMS.DisabledException\)$"),
+        (400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required", "ALGORITHM=sha256"),
+        (400, SECRET, "", r"\(HTTP 400\)$"),
+    ],
+)
+def test_a_refusal_has_the_stores_code_but_not_its_text(flat, status, code, text, words):
+    flat.refusal = lambda _path: (status, code, f"{text} {SECRET}")
+    Path("model").write_bytes(b"1")
+    with pytest.raises(ObjectError, match=words) as raised:
+        Remote("s3://study/model").upload(Path("model"))
+    assert SECRET not in str(raised.value)

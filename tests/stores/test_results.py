@@ -65,6 +65,13 @@ def test_a_store_that_refuses_fails_the_run_before_any_other_program_starts(buck
     assert [file.name for file in Path("run/logs").iterdir()] == ["results.log"]
 
 
+def test_a_store_that_denies_parts_fails_the_run_before_the_training(flat):
+    flat.refusal = lambda path: "partNumber" in path and (403, "AccessDenied", "not authorized to perform: kms:Decrypt")
+    with pytest.raises(fedjob.JobFailedError, match="HTTP 403, AccessDenied, needs kms:Decrypt"):
+        job_to("s3://study/runs").run("run")
+    assert [file.name for file in Path("run/logs").iterdir()] == ["results.log"]
+
+
 def test_a_refusal_at_the_end_keeps_the_training_and_the_other_results(bucket, tmp_path):
     Path("waiting.py").write_text(TRAINER)
     job = a_job("j", clients=1, group={"trainer": "waiting:Waiting"}, results={"url": bucket.url}, training={})

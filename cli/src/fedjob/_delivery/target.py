@@ -14,14 +14,14 @@ from fedjob_protocol._storage.object_errors import Failure
 log = logging.getLogger(__name__)
 
 
-def store(file: Path, folder: str) -> None:
+def store(file: Path, folder: str, *, in_parts: bool = False) -> None:
     """Copy a file into the folder, whole or not at all; raise `StorageError` if that fails."""
     target = location(f"{folder}/{file.name}")
     if isinstance(target, Path):
         _copy_durably(file, target)
     else:
         with remote(target) as stored:
-            stored.upload(file)
+            stored.upload(file, in_parts=in_parts)
     log.info("wrote %s", target)
 
 

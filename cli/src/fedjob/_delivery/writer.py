@@ -65,7 +65,8 @@ def check(job: FederatedJob, folder: str) -> None:
     with file_errors(Path(tempfile.gettempdir())), tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         file = _saved_json(Path(scratch, START_FILE), _identity(job))
         store(file, folder)
-        store(file, folder)  # a writer that follows a killed one has to replace files
+        # A writer that follows a killed one has to replace files. A model's parts may need further permissions.
+        store(file, folder, in_parts=yields_model(job.spec))
 
 
 def deliver(source: ResultSource, folder: str) -> None:

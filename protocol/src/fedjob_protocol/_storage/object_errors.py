@@ -1,4 +1,4 @@
-"""Tell the failures of object stores apart. Their own messages can have signatures and keys, so none is quoted."""
+"""Tell the failures of object stores apart. Their messages can have signatures and keys, so only codes are quoted."""
 
 import re
 from enum import StrEnum
@@ -52,6 +52,11 @@ _CAUSES: Final = (
         Failure.DENIED,
         "access is denied: there are neither credentials nor a workload identity; set {credentials}",
     ),
+    (
+        r"(?is)status code: 400.*(Content-MD5|x-amz-checksum).*is required",
+        Failure.MISCONFIGURED,
+        "the bucket wants a checksum, as with Object Lock; set AWS_CHECKSUM_ALGORITHM=sha256",
+    ),
     (r"^(File)?NotFoundError|status code: 404", Failure.MISSING, _NO_OBJECT),
     (
         r"^(PermissionDenied|Unauthenticated)Error|status code: 40[13]|<Code>(Expired|Invalid)Token|invalid_grant",
@@ -80,6 +85,15 @@ _CAUSES: Final = (
     ),
     (r"", Failure.MISCONFIGURED, "the settings of the store are incomplete or wrong; check {address}, {credentials}"),
 )
+_DETAILS: Final = {
+    r"status code: (\d{3})": "HTTP {}",
+    r"<Code>([A-Z][a-z]+[A-Za-z0-9.]{0,60}|KMS\.[A-Za-z]{1,60}|X[A-Z][A-Za-z0-9]{1,60})</Code>": "{}",
+    r'"error\\?":\s*\\?"([a-z_]{1,40})\\?"': "{}",  # from a service that gives out tokens
+    r"not authorized to perform: ([a-z0-9]{1,20}:[A-Za-z]{1,60})": "needs {}",
+    r"InvalidCertificate\(\s*([A-Za-z]{1,40})": "{}",
+    r"(Connection refused|Connection reset|dns error|No route to host|Network is unreachable|timed out)": "{}",
+}
+"""By a pattern for a part of an error that holds no secret: how a message shows it."""
 
 
 def missing(url: str) -> ObjectError:
@@ -95,6 +109,6 @@ def translated(url: str, error: BaseException) -> ObjectError:
         problem = f"the key {key[1]!r} cannot be a file's path: it has //, a part . or .., or a control character"
         return ObjectError(Failure.MISCONFIGURED, f"{url}: {problem}; rename or delete that object")
     failure, words = next((failure, words) for pattern, failure, words in _CAUSES if re.search(pattern, text))
-    status = re.search(r"status code: (\d{3})", text)
+    details = [shown.format(found[1]) for pattern, shown in _DETAILS.items() if (found := re.search(pattern, text))]
     message = words.format(credentials=_CREDENTIALS[scheme], address=_ADDRESS[scheme])
-    return ObjectError(failure, f"{url}: {message}" + (f" (HTTP {status[1]})" if status else ""))
+    return ObjectError(failure, f"{url}: {message}" + (f" ({', '.join(details)})" if details else ""))

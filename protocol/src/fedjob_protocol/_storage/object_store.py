@@ -110,9 +110,9 @@ class Remote:
         if pieces:
             yield b"".join(pieces)
 
-    def upload(self, file: Path) -> None:
-        """Create or replace the object. The store shows it only after its last part has arrived."""
-        self._request(lambda: self._put(file, may_replace=True))
+    def upload(self, file: Path, *, in_parts: bool = False) -> None:
+        """Create or replace the object, which shows only when it is whole. A large one is always sent ``in_parts``."""
+        self._request(lambda: self._put(file, may_replace=True, in_parts=in_parts))
 
     def create(self, file: Path) -> bool:
         """Upload in one request, unless the object exists; return whether it was created. Needs no right to read."""
@@ -201,7 +201,7 @@ class Remote:
             raise ObjectError(Failure.UNREACHABLE, f"{self._url_of(key)}: {problem}")
         return answer
 
-    def _put(self, file: Path, *, may_replace: bool) -> bool:
+    def _put(self, file: Path, *, may_replace: bool, in_parts: bool = False) -> bool:
         from obstore.exceptions import AlreadyExistsError, PreconditionError  # noqa: PLC0415
 
         # obstore does not see the progress of an upload, so its limits have to cover the time of sending.
@@ -215,6 +215,7 @@ class Remote:
                 file,
                 attributes={"Content-Type": mimetypes.guess_type(self.key)[0] or "application/octet-stream"},
                 mode="overwrite" if may_replace else "create",
+                use_multipart=in_parts or None,  # by default, the size decides
                 chunk_size=_PART_BYTES,
                 max_concurrency=_PARALLEL_PARTS,
             )
