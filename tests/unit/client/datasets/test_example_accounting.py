@@ -8,6 +8,7 @@ import pytest
 
 from fedjob_client._datasets.media.examples import PromptAnswer
 from fedjob_client._datasets.media.label_warnings import class_doubts, merged_codes
+from fedjob_client._datasets.media.picture_folders import list_folder
 from fedjob_client._program.examples import as_entry, texts_of
 from fedjob_client.errors import ClientError
 from fedjob_protocol._survey.flags import flagged, pooled_columns, site_flags
@@ -162,6 +163,33 @@ def test_folders_that_seem_to_be_no_classes(tmp_path):
     inverted = folders(tmp_path / "inverted", ["a/train", "a/test", "b/train", "b/test"])
     assert "may train on test images" in surveyed("images", [inverted], classes=["a", "b"])[0].warnings[0]
     assert not surveyed("images", [folders(tmp_path / "patients", ["a/p1", "a/p2", "b/p3", "b/p4"])])[0].warnings
+
+
+@pytest.mark.parametrize(
+    ("paths", "warns"),
+    [
+        (["images/{}.png", "masks/{}.png"], True),
+        (["train/imagesTr/a{}.png", "train/labelsTr/b{}.png"], True),
+        (["JPEGImages/{}.jpg", "SegmentationClass/{}.png"], True),
+        (["CXR_png/lung_{}.png", "train_masks/lung_{}_mask.png"], True),
+        (["cats/{}.png", "dogs/{}.png"], False),
+        (["cat_images/{}.png", "dog_images/{}.png"], False),
+        (["with_mask/{}.png", "without_mask/{}.png"], False),
+        (["mask/{}.png", "unmasked/{}.png"], False),
+        (["mask/{}.png", "glove/{}.png", "gown/{}.png"], False),
+    ],
+)
+def test_folders_that_look_like_images_and_their_masks(tmp_path, paths, warns):
+    for file in [tmp_path / path.format(number) for path in paths for number in range(3)]:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    warnings = list_folder(tmp_path, only_held_out=False, classes=frozenset()).warnings
+    assert ["segmentation needs a script" in warning for warning in warnings] == [True] * warns
+
+
+def test_the_survey_tells_that_segmentation_needs_a_script(tmp_path):
+    (warning,) = surveyed("images", [folders(tmp_path, ["images", "masks"])])[0].warnings
+    assert "segmentation needs a script" in warning
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ name. A `ColumnError` has a message for the site, and one without paths for the 
 
 import logging
 import os
+import re
 import unicodedata
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -41,6 +42,13 @@ _OTHER_SUFFIXES: Final = frozenset(
 """Files that are clearly not pictures. All others are tried, so that a format we lack is counted."""
 _PREFERRED: Final = ("train", "training", "val", "valid", "validation", "dev", "eval", "test", "testing")
 """The order of choice among folders. Validation precedes test, since a job evaluates again and again."""
+_INPUTS: Final = frozenset({"image", "img", "input", "picture", "photo", "scan", "frame", "slice", "raw", "original"})
+_ANNOTATIONS: Final = frozenset(
+    {"mask", "label", "annotation", "ann", "annot", "seg", "segmentation", "gt", "truth"}
+    | {"groundtruth", "target", "trimap", "manual", "contour"}
+)
+"""Like `_INPUTS`: the last word of a folder's name, without a final s."""
+_NEGATION: Final = re.compile(r"(no|non|not|without|un)[-_ ]?mask|(no|non|not|without)[-_ ]|unlabel", re.IGNORECASE)
 
 _log = logging.getLogger(__name__)
 
@@ -118,7 +126,7 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         files=files,
         is_split=set(held_out_by_top.values()) == {False, True},
         notes=notes,
-        warnings=[*_ignored_split(subfolders)],
+        warnings=[*_ignored_split(subfolders), *_annotations(files)],
         class_doubts=[*_classes_below(root, subfolders)],
     )
 
@@ -178,6 +186,36 @@ def _classes_below(root: Path, subfolders: list[set[str]]) -> Iterator[str]:
         _log.info("%s: several classes have the folders %s", root, shortened([*map(repr, shared)], 20))
         problem = "the folders that are taken for classes have subfolders with the same names, which may be the classes"
         yield f"{problem}; move those up, or call the upper folders train and test; {CONFIRM_CLASSES}"
+
+
+def _annotations(files: list[ImageFile]) -> Iterator[str]:
+    """Yield a warning if one class seems to annotate the pictures of another, as ``masks/1.png`` does ``images/1.png``.
+
+    Equal names of files are no sign, since ``cats/1.png`` and ``dogs/1.png`` have them too. A folder's name alone is
+    none either, since ``mask`` and ``no_mask`` may show faces.
+    """
+    words = {label: _last_word(label) for label in {file.label for file in files if file.label}}
+    annotating = {label for label, word in words.items() if word in _ANNOTATIONS}
+    plain = words.keys() - annotating
+    if not annotating or not plain:
+        return
+    names: dict[bool, set[str]] = {False: set(), True: set()}
+    for file in files:
+        stem, _ = os.path.splitext(file.path.rpartition("/")[2].lower())  # noqa: PTH122 - a `Path` is slow
+        names[file.label in annotating].add("-".join(re.findall(r"\d+", stem)) or stem)  # 7.jpg fits 7_mask.png
+    have_pairs = 2 * len(names[True] & names[False]) > len(names[True])
+    is_named_input = any(words[label] in _INPUTS for label in plain)
+    is_negated = any(_NEGATION.match(label) for label in words)
+    if not is_negated and (is_named_input or (have_pairs and len(plain) == 1)):
+        problem = "the folders look like images and their masks or labels, but each is taken for a class"
+        yield f"{problem}; segmentation needs a script of your own; if they are classes, rename them"
+
+
+def _last_word(name: str) -> str:
+    """Return ``mask`` for ``train_masks``, and ``label`` for ``labelsTr``."""
+    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)
+    telling = [word.lower() for word in words if not side_of(word) and word not in ("Tr", "Ts", "Class", "Object")]
+    return telling[-1].removesuffix("s") if telling else ""
 
 
 def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str]:
