@@ -1,9 +1,9 @@
 """Write a fine-tuned model as a folder for transformers, for `fedjob model pull --format pretrained`.
 
 A checkpoint may lack the frozen weights of the *base*, the pretrained model. It always lacks the *processor*, the
-base's tokenizer or image processor. A child process adds them, since that needs PyTorch. This module checks the
-request, adds the model card, and replaces an earlier folder whole or not at all. It never replaces a file that it has
-not written.
+base's tokenizer or image processor. A child process adds them, since that needs PyTorch; in a job with a script, that
+script does. This module checks the request, adds the model card, and replaces an earlier folder whole or not at all.
+It never replaces a file that it has not written.
 """
 
 import json
@@ -16,14 +16,17 @@ from typing import Any, ClassVar, Final
 from typing_extensions import override
 
 from fedjob._errors import ProgramError, UsageError, file_errors
+from fedjob._local.code import CODE_FOLDER_ANNOTATION
 from fedjob._local.processes import BASE_SECONDS, run_module
 from fedjob._observer import observer, option
 from fedjob._results.models import manifest_folder
 from fedjob._results.workload import FolderFormat, ModelFormat, SuggestedFolder, WorkloadExport
 from fedjob_operator._api.examples import job_traits
+from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.config import server_config
+from fedjob_operator._build.config import client_config, server_config
+from fedjob_operator._core.state.roles import PodRole
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.config import Device
 from fedjob_workloads._finetuning.rules import pretrained_settings
@@ -60,7 +63,10 @@ def write_pretrained(
             checkpoint.write_bytes(model)
             fresh = Path(scratch, "new")
             fresh.mkdir()
-            _export(job, checkpoint, digest, fresh, card.get("classes", []))
+            if scripts_of(job.spec):
+                _export_by_script(job, checkpoint, digest, fresh)
+            else:
+                _export(job, checkpoint, digest, fresh, card.get("classes", []))
             _add_card(fresh, card)
             _check_folder(folder, force=force)  # minutes may have passed
             _swap(fresh, target, earlier=Path(scratch, "old"))
@@ -88,9 +94,10 @@ def _check_model(job: FederatedJob, *, is_own: bool) -> None:
     model = job.spec.model
     remedy = f"use {option('--format')} safetensors, npz or pt"
     trainers = [group.trainer for group in job.spec.client_groups if group.trainer]
-    if trainers:
+    has_script = bool(scripts_of(job.spec))
+    if trainers and not has_script:
         raise UsageError(f"only the trainer {trainers[0]} knows the base and the processor of this model; {remedy}")
-    if pretrained_settings(job) is None:
+    if not has_script and pretrained_settings(job) is None:
         raise UsageError(f"the model {model.name} is not fine-tuned from a pretrained base; {remedy}")
     if model.exclude and not is_own:
         problem = f"{shortened([*model.exclude], 5)} stayed at the sites, so the model is not whole"
@@ -143,6 +150,32 @@ def _export(job: FederatedJob, checkpoint: Path, digest: str, folder: Path, clas
     )
     if process.returncode:
         raise ProgramError(process.stderr)
+
+
+def _export_by_script(job: FederatedJob, checkpoint: Path, digest: str, folder: Path) -> None:
+    """Start the script as the job's first client that has it, in one process."""
+    home = manifest_folder(job).resolve()
+    code = job.metadata.annotations.get(CODE_FOLDER_ANNOTATION, str(home))
+    groups = {job.spec.client_groups[position].name for position in scripts_of(job.spec)}
+    index = next(entry.first for entry in job.status.layout if entry.group in groups)
+    config = client_config(
+        job, role=PodRole.CLIENT, index=index, trainer_path=code, model_file=str(checkpoint), model_digest=digest
+    )
+    config = config.model_copy(update={"device": Device.AUTO, "torchrun_processes": None, "startup_seconds": None})
+    process = run_module(
+        "fedjob_client._checks.script_export",
+        str(folder),
+        folder=home,
+        task="letting the script write the model",
+        text=json.dumps(dump(config)),
+        seconds=BASE_SECONDS,
+    )
+    if process.returncode:
+        remedy = (
+            f"This format runs {config.trainer} up to its loop, so the script and its data have to be here. Otherwise "
+            f"use {option('--format')} pt, load that file into your model, and call save_pretrained."
+        )
+        raise ProgramError(process.stderr, remedy=remedy)
 
 
 def _swap(fresh: Path, target: Path, earlier: Path) -> None:

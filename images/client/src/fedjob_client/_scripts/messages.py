@@ -112,6 +112,14 @@ class Initialize:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SavePretrained:
+    """Asks to write a model as a folder for transformers. The answer is ``None``."""
+
+    params: Params
+    folder: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StepRequest:
     """Asks for a training or an evaluation. The answer is a `StepResult`."""
 

@@ -26,6 +26,7 @@ from fedjob_client._scripts.messages import (
     Noticed,
     Observed,
     Ready,
+    SavePretrained,
     StepRequest,
     StepResult,
 )
@@ -117,6 +118,10 @@ class ScriptTrainer(Stateful):
     def convert_state_dict(self, saved: Params) -> Params:
         """Return the tensors of the job's model, selected from the file that ``model.initFrom`` names."""
         return self._initial(saved)
+
+    def save_pretrained(self, params: Params, folder: str) -> None:
+        """Let a script with one process write a model as a folder for transformers."""
+        self._ask([SavePretrained(params=params, folder=folder)], lambda: None)
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Run the body of the script's loop once."""

@@ -18,7 +18,7 @@ import numpy as np
 from fedjob_client import _nondeterminism
 from fedjob_client._library_seeds import seed_libraries
 from fedjob_client._lifecycle.class_numbers import as_classes, classes_in, watching_loaders
-from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, StepRequest, StepResult
+from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
 from fedjob_client._scripts.stacks import script_frames
 from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.errors import _MisuseError
@@ -27,6 +27,7 @@ from fedjob_client.script._context import launch
 from fedjob_client.script._keep import KeptObjects
 from fedjob_client.script._link import link
 from fedjob_client.script._model import ArrayModel, ScriptModel
+from fedjob_client.script._pretrained import save_pretrained
 from fedjob_client.script._round import Figures, Round, checked_figures
 from fedjob_client.trainer import Array, Params, TrainConfig
 from fedjob_protocol._codes.errors import shortened
@@ -54,7 +55,7 @@ def job_rounds(
         _claim_loop()
         shared_model = _model_of(model, keep, declared, shared, also_shared)
         kept = KeptObjects(keep, shared_model.device(), shared_model.carried)
-        yield from _Session(shared_model, kept, declared).rounds()
+        yield from _Session(shared_model, kept, declared).rounds(partial(save_pretrained, model))
     except GeneratorExit:  # after a break, but also while an exception leaves the loop
         link().left_at = script_frames(traceback.extract_stack())
         raise
@@ -112,7 +113,7 @@ class _Session:
         self._replaced: tuple[str, ...] = ()
         self._may_probe = launch().ranks is None  # ranks would have to agree on each further evaluation
 
-    def rounds(self) -> Iterator[Round]:
+    def rounds(self, save: Callable[[str], None]) -> Iterator[Round]:
         ready = Ready(
             model=self._facts,
             kept_names=self._kept.names,
@@ -122,9 +123,16 @@ class _Session:
         )
         link().send(ready)
         while True:
-            yield from self._answer(link().receive())
+            yield from self._answer(link().receive(), save)
 
-    def _answer(self, request: Initialize | StepRequest) -> Iterator[Round]:
+    def _answer(
+        self, request: Initialize | SavePretrained | StepRequest, save: Callable[[str], None]
+    ) -> Iterator[Round]:
+        if isinstance(request, SavePretrained):
+            with self._model.evaluating(request.params):
+                save(request.folder)
+            link().send(None)
+            return
         if isinstance(request, Initialize):
             link().send({} if self._rank else self._model.initial(request.saved))
             return
