@@ -2470,8 +2470,8 @@ spec:
                         DoubtfulFit, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate,
                         SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
                         UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel, OtherWeightsEvaluated,
-                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
-                        SiteMissing, EditIgnored or Study.
+                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile, MetricNotFinite, UpdateNotDelivered,
+                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:

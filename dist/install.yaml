@@ -3701,9 +3701,9 @@ spec:
                         UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
                         TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
                         ObjectiveReversed, ClassesDiffer, TrainedOutsideModel, OtherWeightsEvaluated,
-                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, UpdateNotDelivered,
-                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
-                        EditIgnored or Study.
+                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile,
+                        MetricNotFinite, UpdateNotDelivered, EvaluationNotDelivered,
+                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
                       maxLength: 1024
                       type: string
                     round:

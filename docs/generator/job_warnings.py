@@ -44,6 +44,9 @@ WARNINGS: Final = {
         "DataChanged": "A client's files changed during the job.",
         "CodeChanged": "A client's code changed during the job.",
         "CodeDiffers": "A client's code differs from that of the other clients.",
+        "SharedFile": (
+            "A client has read [a file that another has written](../training/trainer.md#files-that-your-code-writes)."
+        ),
         "WeightNotLimited": "`maxWeightRatio` has no effect, because the job has a script or `clientPods: PerRound`.",
         "ColumnsNotMatched": (
             "With `clientPods: PerRound`, the clients' columns are not matched by name, so the model may differ from "
@@ -64,6 +67,7 @@ WARNINGS: Final = {
         "ObjectiveReversed": (
             "`objective.mode` contradicts a metric such as `accuracy` or `loss`, so the worst model counts as the best."
         ),
+        "MetricNotFinite": "A metric is NaN or infinite at some clients, so the job's value describes only the others.",
         "UnweightedEvaluation": (
             "The job does not know [a client's number of held-out examples](../training/pytorch.md), and cannot "
             "weight its metrics."
@@ -147,6 +151,6 @@ def job_warnings() -> str:
         "them.",
         "## Withheld warnings",
         "A warning can reveal something about the data. A job with differential privacy therefore withholds "
-        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic`, `StateNotStorable`, the warnings about scripts, and all "
-        "warnings about a state that neither the manifest nor `Stateful` declares.",
+        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic`, `StateNotStorable`, `SharedFile`, the warnings about "
+        "scripts, and all warnings about a state that neither the manifest nor `Stateful` declares.",
     )

@@ -310,6 +310,8 @@ class Notice(StrEnum):
     NON_FINITE_LOSS = "NonFiniteLoss"
     DATA_CHANGED = "DataChanged"
     """The client's files are no longer those that its process began with."""
+    SHARED_FILE = "SharedFile"
+    """It has read a file that another client on its machine has written. A member never sends this."""
     STATE_NOT_KEPT = "StateNotKept"
     """It has state, and no folder that outlasts its pod or process."""
     STATE_NOT_STORABLE = "StateNotStorable"

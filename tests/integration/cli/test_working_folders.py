@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_protocol._numerics.tensors import decode
 from tests.support.own_code import write_files
-from tests.support.runs import fedjob, live_run, manifest, write_manifest
+from tests.support.runs import Folder, fedjob, live_run, manifest, write_manifest
 
 CACHING = """
 import os, time
@@ -87,3 +87,13 @@ def test_scripts_keep_their_files_apart_across_a_stop(tmp_path, stop):
 
     assert "data/cache.txt: several clients wrote it" in done.stdout + done.stderr
     assert_each_has_used_its_own(file.parent)
+
+
+def test_a_cache_beside_a_class_stays_shared_and_draws_a_warning(tmp_path):
+    file = a_project(tmp_path, trainer="caching:Client", clientsPerPod=2)
+    (file.parent / "caching.py").write_text(CACHING.replace("Path())", "Path(__file__).parent)"))
+
+    done = fedjob("run", file, "--dir", "run", cwd=file.parent)
+
+    assert f"has written, {file.parent / 'data/cache.txt'}" in done.stdout
+    assert [warning.reason for warning in Folder(file.parent / "run").status().warnings] == ["SharedFile"]

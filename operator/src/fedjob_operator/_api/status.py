@@ -168,6 +168,7 @@ class JobWarning(Answer):
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
     TrainedOutsideModel, OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept,
+    SharedFile, MetricNotFinite,
     UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
     round: RoundNumber
     """The first round in which the warning applied."""

@@ -30,6 +30,7 @@ TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
         Notice.DATA_CHANGED,
         Notice.NOT_DETERMINISTIC,
         Notice.SECRET_NOISE,
+        Notice.SHARED_FILE,
         Notice.STATE_NOT_STORABLE,
         *SCRIPT_WARNINGS,  # without `replaced`, which would tell more about the site's figures
     }

@@ -70,6 +70,10 @@ class Workspace:
         """Return the time of the start, by the clock of the files."""
         return Path(self.root, "began").stat().st_mtime_ns
 
+    def reader_mark(self, client: str) -> Path:
+        """Return the file that exists once a client has read what another has written."""
+        return Path(self.root, f"reader-{client}")
+
     def note(self, kind: str, path: str, text: str) -> None:
         """Add a note on a shared file: ``written`` with the writer, or ``read`` with a sentence."""
         with self._note_file(kind, path).open("a", encoding="ascii") as file:

@@ -194,6 +194,15 @@ def end_turn() -> None:
             folders.take_back_spare()
 
 
+def has_read_shared_file() -> bool:
+    """Return whether the present client, or its script, has read a file that another has written."""
+    if not _process().is_watched:
+        return False
+    watch = file_watch()
+    assert watch.workspace is not None
+    return any(watch.workspace.reader_mark(name).exists() for name in {watch.client, watch.workspace.client})
+
+
 def _begin(workspace: Workspace, config: ClientConfig | None, state_dir: Path | None) -> None:
     is_host = bool(config and (config.hosts or 1) > 1)
     name = "import"

@@ -161,6 +161,7 @@ class FileWatch:
             sentence = f"{self.client} has read the same file that {min(others)} has written, {shared}"
             if self._note("read", shared, sentence):
                 _log.info("%s", sentence)
+                workspace.reader_mark(self.client).touch()
 
     def _explain_missing(self, path: Any) -> None:
         if self.mirror is None or not self.mirror.hidden:

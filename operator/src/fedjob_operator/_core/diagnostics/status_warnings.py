@@ -38,6 +38,8 @@ MESSAGES: Final[Mapping[Notice, str]] = {
     Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors or channels; steps "
     "and means are rounded to multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these "
     "values to about 1",
+    Notice.SHARED_FILE: "the code at {} has read a file that another client, a check or an earlier run has written, so "
+    "clients may train on the same data; the log names it: delete it, and put the client's index into its name",
     Notice.TENSORS_MISSING: "the model lacks tensors that training changes at {}, whose log names them; to share them, "
     "start a new job from this model with spec.model.initFrom",
 }
@@ -76,6 +78,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from on_demand_warnings(job, record)
     yield from regression_warnings(record)
     yield from _notice_warnings(job, record)
+    yield from _partial_metrics(job, record)
 
 
 def _weight_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -147,6 +150,26 @@ def _notice_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[s
         clients = [contributor.client for contributor in record.contributors if notice in (contributor.notices or ())]
         if clients:
             yield notice.value, message.format(_client_names(job, clients))
+
+
+def _partial_metrics(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Warn of a metric that is not finite at some clients, since its mean then describes only the others."""
+    is_pooled = record.sums is not None  # then the metrics are computed over the examples of all clients
+    if is_pooled or non_finite_loss(job.spec, record):
+        return
+    lacking: dict[str, list[int]] = {}
+    for evaluation in record.client_evaluations:
+        for name in non_finite_metrics(evaluation.problem):
+            if name in record.spread and evaluation.examples != 0:
+                lacking.setdefault(name, []).append(evaluation.client)
+    if lacking:
+        names = shortened([name[:MAX_METRIC_NAME] for name in sorted(lacking)], MAX_NAMED)
+        clients = _client_names(job, sorted(set().union(*lacking.values())))
+        cause = f"the evaluation of round {record.round} gave no finite {names} at {clients}"
+        yield (
+            "MetricNotFinite",
+            f"{cause}, so the job's value describes only the other clients; check the held-out data",
+        )
 
 
 def _client_names(job: FederatedJob, clients: Sequence[int]) -> str:
