@@ -5,15 +5,16 @@ import pytest
 import fedjob
 from tests.released.examples import WITH_ADAPTERS, assert_released_digest
 from tests.released.modules import lost_names
-from tests.released.releases import RELEASES, SINCE_0_3, roughly
-from tests.released.surface import ADAPTERS, broken, imports
+from tests.released.releases import RELEASES, SINCE_0_3, SINCE_0_4, roughly
+from tests.released.surface import adapter_surface, broken
+from tests.support.repository import ROOT
 
 EXAMPLES = [(each, name) for each in RELEASES for name in each.read("examples.json") if name.startswith(WITH_ADAPTERS)]
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_the_names_of_the_adapters_are_kept(release):
-    assert broken((release.folder / "adapters.txt").read_text().splitlines(), imports(ADAPTERS)) == []
+    assert broken((release.folder / "adapters.txt").read_text().splitlines(), adapter_surface(ROOT)) == []
 
 
 @pytest.mark.parametrize(("release", "name"), EXAMPLES, ids=str)
@@ -32,3 +33,11 @@ def test_trainers_continue_with_their_stored_optimizers(release, tmp_path):
     model = fedjob.open(folder / "interrupted").resume().model()
     weights = {name: values.tolist() for name, values in model.items()}
     assert weights == roughly(release.read("optimizers/expected.json"))
+
+
+@pytest.mark.parametrize("release", SINCE_0_4, ids=str)
+def test_a_script_continues_with_its_stored_optimizer_and_schedule(release, tmp_path):
+    folder = release.restore(tmp_path / "script", "torch-script")
+    model = fedjob.open(folder / "interrupted").resume().model()
+    weights = {name: values.tolist() for name, values in model.items()}
+    assert weights == roughly(release.read("torch-script/expected.json")["model"])

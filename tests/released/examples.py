@@ -15,18 +15,20 @@ from tests.support.kubectl import command
 from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
 
-WITH_ADAPTERS = ("50-", "52-", "54-", "55-")
+WITH_ADAPTERS = ("50-", "52-", "54-", "55-", "58-")
 ONLY_ON_CLUSTERS = ("35-federation/job.yaml", "61-trees/cluster.yaml")
+WITH_DOWNLOADS = ("59-trl/job.yaml",)
+SHORTENED = {"58-monai/job.yaml": ("spec.rounds=2",)}
 # With over-selection, the fastest clients decide the digest. These settings take that race away.
 WITHOUT_RACE = {"32-participation.yaml": ("spec.roundPolicy.overSelect=0", "spec.minClients=20")}
 
 
 def manifests(checkout):
-    """Return the examples that `fedjob run` runs."""
+    """Return the examples that `fedjob run` runs without a network."""
     folder = checkout / "examples"
     files = (file for file in sorted(folder.rglob("*.yaml")) if "kind: FederatedJob" in file.read_text())
     names = (str(file.relative_to(folder)) for file in files)
-    return [name for name in names if name not in ONLY_ON_CLUSTERS]
+    return [name for name in names if name not in (*ONLY_ON_CLUSTERS, *WITH_DOWNLOADS)]
 
 
 def run_example(release, name, folder, *, python=sys.executable, python_path="", settings=()):
@@ -35,7 +37,7 @@ def run_example(release, name, folder, *, python=sys.executable, python_path="",
     Those that need published data get two rounds on generated files.
     """
     shutil.copytree(release.checkout() / "examples", folder)
-    file, options = folder / name, [f"--set={setting}" for setting in settings]
+    file, options = folder / name, [f"--set={setting}" for setting in (*SHORTENED.get(name, ()), *settings)]
     spec = yaml.safe_load(file.read_bytes())["spec"]
     path = {"PYTHONPATH": os.pathsep.join(filter(None, [python_path, str(folder / "site")]))}
     if write := {"mnist": _mnist, "cifar10": _cifar10}.get(spec.get("data", {}).get("name")):

@@ -13,12 +13,13 @@ from tests.support.runs import fedjob
 from tests.support.waiting import wait_until
 
 NAME = "heart"
-PORT = 20443
-"""Part of the hub's signed identity, so it cannot change after a recording. `free_port` begins above it."""
 
 
 class Federation(ExitStack):
     """The processes of a federation. ``programs`` has the folder of programs for ``hub`` and for each site."""
+
+    port = 20443
+    """Part of the hub's signed identity, so it cannot change after a recording. `free_port` begins above it."""
 
     def __init__(self, folder, programs):
         super().__init__()
@@ -27,9 +28,9 @@ class Federation(ExitStack):
         self.outputs = {}
 
     def serve(self, *options):
-        self.enter_context(FileLock(Path(tempfile.gettempdir(), f"fedjob-test-port-{PORT}.lock")))
+        self.enter_context(FileLock(Path(tempfile.gettempdir(), f"fedjob-test-port-{self.port}.lock")))
         self._start("hub", "federation", "serve", NAME, *options)
-        self.wait_for_line("hub", f"localhost:{PORT}")
+        self.wait_for_line("hub", f"localhost:{self.port}")
         wait_until(lambda: self.call("hub", "federation", "show", NAME).returncode == 0, self.logs)
 
     def join(self, site, *options):

@@ -76,12 +76,15 @@ SINCE_0_2 = RELEASES[1:]
 """The releases with the Python API, studies, hosts, privacy, submitted code and records on claims."""
 SINCE_0_3 = RELEASES[2:]
 """The releases with formulas, trees, Scaffold, declared state and federations."""
+SINCE_0_4 = RELEASES[3:]
+"""The releases with plans, training scripts and projects."""
 
 
 def replace_folder(root: Path, old: str, new: str) -> None:
-    """Change the absolute paths in the jobs, policies and audit logs below a folder."""
-    for file in [*root.rglob("job.json"), *root.rglob("site.yaml"), *root.rglob("audit.jsonl")]:
-        file.write_text(file.read_text().replace(old, new))
+    """Change the absolute paths in the jobs, their options, the policies and the audit logs below a folder."""
+    for name in ("job.json", "run-options.json", "site.yaml", "audit.jsonl"):
+        for file in root.rglob(name):
+            file.write_text(file.read_text().replace(old, new))
 
 
 def contents(folder: Path) -> dict[Path, bytes | None]:

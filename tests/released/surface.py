@@ -4,52 +4,25 @@ It describes the fedjob that its interpreter imports, so it must not import the 
 """
 
 import dataclasses
+import functools
 import importlib
 import inspect
+import io
 import json
+import operator
 import os
 import re
 import subprocess
 import sys
+import tomllib
 from enum import Enum
 from pathlib import Path
 
 import yaml
+from rich.console import Console
 
-PUBLIC = {
-    "fedjob_client.app": ["create_app"],
-    "fedjob_client.builtin": None,
-    "fedjob_client.data.dataset": None,
-    "fedjob_client.errors": ["Cancelled", "ClientError", "DataError", "TrainerError"],
-    "fedjob_client.settings": ["Settings"],
-    "fedjob_client.sklearn": None,
-    "fedjob_client.testing": None,
-    "fedjob_client.trainer": None,
-    "fedjob_protocol.aggregator_api": ["Verdict"],
-    "fedjob_protocol.algorithms": None,
-    "fedjob_protocol.config": None,
-    "fedjob_protocol.declaration": None,
-    "fedjob_protocol.strategies.strategy": None,
-    "fedjob_protocol.training": None,
-    "fedjob_protocol.wire": None,
-    "fedjob.__main__": ["main", "plugin"],
-    "fedjob_aggregator.__main__": ["main"],
-    "fedjob_client.__main__": ["main"],
-    "fedjob_operator.__main__": ["main"],
-}
-"""Public names by module; ``None``: all that the module defines."""
-ADAPTERS = {"fedjob_client.torch": None, "fedjob_client.flower": ["App"]}
-AGENT_COMMANDS = "approve compare confirm export jobs join keys leave offer predict reject rotate service set show"
-PROGRAMS = (
-    "fedjob_aggregator",
-    "fedjob_client",
-    "fedjob_client check",
-    "fedjob_client key",
-    "fedjob_client ledger create",
-    "fedjob_client ledger show",
-    *(f"fedjob_client {name}" for name in AGENT_COMMANDS.split()),
-    "fedjob_operator",
-)
+ADAPTERS = ("fedjob_client.torch", "fedjob_client.flower")
+"""The public modules that need PyTorch or Flower."""
 NEEDS = " needs "
 """Marks what a caller must give. Such a line may disappear, but not appear for something that existed."""
 
@@ -71,6 +44,31 @@ def keys(document, path):
     elif isinstance(document, list):
         for value in document:
             yield from keys(value, f"{path}[]")
+
+
+def public_names(root):
+    """Read the manual's table of public names; return those of each module, or ``None`` for all that it defines."""
+    table = (root / "docs/reference/upgrading.md").read_text().partition("## Public names")[2]
+    found = {}
+    for package, cell in re.findall(r"^\| `(\w+\.)` \|(.*)\|$", table, re.MULTILINE):
+        for clause in cell.split(";"):
+            names = re.findall(r"`([\w.]+)`", clause)
+            if clause.strip().startswith("in "):  # in `errors`: `Cancelled`, `DataError`
+                names = [f"{names[0]}.{name}" for name in names[1:]]
+            for name in names:
+                module, _, attribute = f"{package}{name}".rpartition(".")
+                if _is_module(root, f"{package}{name}"):
+                    found[f"{package}{name}"] = None
+                else:
+                    found.setdefault(module, []).append(attribute)
+    return found
+
+
+def _is_module(root, name):
+    """Look at the files, since an adapter cannot be imported without its library."""
+    path = name.replace(".", "/")
+    sources = [*root.glob("*/src"), *root.glob("images/*/src")]
+    return any((source / f"{path}{end}").is_file() for source in sources for end in (".py", "/__init__.py"))
 
 
 def imports(modules):
@@ -130,10 +128,51 @@ def commands(command, path):
         yield from commands(inner, f"{path} {name}")
 
 
-def flags(program):
-    words = [sys.executable, "-P", "-m", *program.split(), "--help"]
+def programs(root):
+    """Yield the installed programs, and the commands and flags of those that are not `fedjob`."""
+    scripts = {}
+    for file in (root / "pyproject.toml", root / "operator/pyproject.toml"):
+        scripts |= tomllib.loads(file.read_text())["project"]["scripts"]
+    for name, target in scripts.items():
+        module, _, function = target.partition(":")
+        package = module.partition(".")[0]
+        yield f"program {name}"
+        yield from imports({module: [function]})
+        if package == "fedjob_client":
+            yield from client_commands(importlib.import_module("fedjob_client._command").main, package)
+        elif package != "fedjob":
+            yield from flags(package, help_of(package))
+
+
+def client_commands(main, program):
+    """Yield a command of cyclopts with its arguments, and all commands below it."""
+    words = program.split()[1:]
+    app = functools.reduce(operator.getitem, words, main)
+    path = f"command {program}"
+    yield path
+    shown = io.StringIO()
+    main.help_print(words, console=Console(file=shown, width=400))
+    yield from flags(program, shown.getvalue())
+    for argument in app.assemble_argument_collection().filter_by(show=True) if app.default_command else ():
+        name = f"argument {argument.index}" if argument.is_positional_only() else argument.name
+        yield f"{path} {name}"
+        yield from (f"{path} {name} = {choice}" for choice in argument.get_choices() or ())
+        if argument.required:
+            yield f"{path}{NEEDS}{name}"
+    for name in app:
+        if not name.startswith("-"):
+            yield from client_commands(main, f"{program} {name}")
+
+
+def help_of(program):
+    words = [sys.executable, "-P", "-m", program, "--help"]
     shown = subprocess.run(words, env=os.environ | {"COLUMNS": "400"}, capture_output=True, text=True, check=True)
-    return (f"command {program} {name}" for name in re.findall(r"--[a-z][-a-z]+|\b[A-Z]+_[A-Z_]+", shown.stdout))
+    return shown.stdout
+
+
+def flags(program, shown):
+    text = re.sub(r"\.py --\S+", "", shown)  # the flag of a user's script in an example
+    return (f"command {program} {name}" for name in re.findall(r"--[a-z][-a-z]+|\b[A-Z]+_[A-Z_]+", text))
 
 
 def fields(schema, path, root, *, is_input=True, within=()):
@@ -177,21 +216,34 @@ def resource(file, path):
         yield from (f"{path} column {column['name']}" for column in version["additionalPrinterColumns"])
 
 
+def python_names(page):
+    """Yield the names in the reference of the Python API, which also has the attributes that only objects have."""
+    for section in page.read_text().split("\n## ")[1:]:
+        owner = section.partition("\n")[0]
+        for name in re.findall(r"^\| \[?`(\w+)`", section, re.MULTILINE):
+            yield f"attribute fedjob:{owner}.{name}"
+
+
+def adapter_surface(root):
+    """Yield the part of the surface that needs PyTorch and Flower."""
+    return imports({module: names for module, names in public_names(root).items() if module in ADAPTERS})
+
+
 def surface(root):
     """Yield the whole surface. `make verify` checks that the generated files read here match the code."""
-    yield from imports(PUBLIC)
+    yield from imports({module: names for module, names in public_names(root).items() if module not in ADAPTERS})
     if exported := getattr(importlib.import_module("fedjob"), "__all__", None):
         yield from imports({"fedjob": exported})
     yield f"entry points {importlib.import_module('fedjob_protocol.declaration').ENTRY_POINTS}"
     yield from commands(importlib.import_module("fedjob.__main__").cli, "command fedjob")
-    for program in PROGRAMS:
-        yield from flags(program)
+    yield from programs(root)
     built_in = importlib.import_module("fedjob_protocol.builtin")
     for kind in ("STRATEGIES", "MODELS", "DATA_SETS"):
         for name, parameters in getattr(built_in, kind).items():
             schema = parameters.model_json_schema()
             yield from fields(schema, f"{kind.lower()} {name}", schema)
     reference = root / "docs/reference"
+    yield from python_names(reference / "python.md")
     for program in ("aggregator", "client", "hub"):
         yield from routes(program, json.loads((reference / f"{program}.openapi.json").read_bytes()))
     for page in ("metrics", "reasons", "errors"):
@@ -199,16 +251,23 @@ def surface(root):
             yield f"{page} {name}"
             if page == "metrics":
                 yield from (f"{page} {name} {word}" for word in re.findall(r"\w+", " ".join(rest.split("|")[:2])))
-    if (warnings := reference / "warnings.md").exists():  # up to 0.3.0, they are on the page of reasons
-        yield from (f"reasons {name}" for name in re.findall(r"^\| `(\w+)` \|", warnings.read_text(), re.MULTILINE))
+    warnings = (reference / "warnings.md").read_text()  # up to 0.3.0, they were on the page of reasons
+    yield from (f"reasons {name}" for name in re.findall(r"^\| `(\w+)` \|", warnings, re.MULTILINE))
     yield from resource(root / "crds/federatedjobs.fedjob.dev.yaml", "crd")
     yield from resource(root / "crds/federations.fedjob.dev.yaml", "federation crd")
     schema = importlib.import_module("fedjob_client.site.policy").SiteFile.model_json_schema()
     yield from fields(schema, "policy", schema)
+    schema = importlib.import_module("fedjob_protocol._federation.projects").Proposal.model_json_schema()
+    yield from fields(schema, "project.yaml", schema)
+    schema = importlib.import_module("fedjob_workloads._studies.paper.document").Paper.model_json_schema(
+        mode="serialization"
+    )
+    yield from fields(schema, "report", schema, is_input=False)
     schema = json.loads((root / "charts/fedjob/values.schema.json").read_bytes())
     yield from fields(schema, "chart schema", schema, is_input=False)
     yield from keys(yaml.safe_load((root / "charts/fedjob/values.yaml").read_bytes()), "chart values")
 
 
 if __name__ == "__main__":
-    print(*sorted(set(imports(ADAPTERS) if "--adapters" in sys.argv else surface(Path(sys.argv[1])))), sep="\n")
+    describe = adapter_surface if "--adapters" in sys.argv else surface
+    print(*sorted(set(describe(Path(sys.argv[1])))), sep="\n")

@@ -15,6 +15,9 @@ from tests.released.recording.algorithms import write_algorithms
 from tests.released.recording.clients import write_clients
 from tests.released.recording.federation import write_federation
 from tests.released.recording.optimizers import write_optimizers
+from tests.released.recording.plans import write_plans
+from tests.released.recording.project import write_project
+from tests.released.recording.scripts import write_script
 from tests.released.recording.sites import write_sites
 from tests.released.recording.stored import write_stored
 from tests.released.recording.studies import write_studies
@@ -40,7 +43,9 @@ def modules(release, path):
 
 def adapters(release, path):
     variables = os.environ | {"PYTHONPATH": release.python_path()}
-    path.write_text(command(ADAPTERS, "-P", HERE / "surface.py", "--adapters", env=variables, seconds=600))
+    path.write_text(
+        command(ADAPTERS, "-P", HERE / "surface.py", release.checkout(), "--adapters", env=variables, seconds=600)
+    )
 
 
 def outputs(release, path):
@@ -70,6 +75,10 @@ PARTS = {
     "algorithms": partial(written_by, write_algorithms),
     "federation": partial(written_by, write_federation),
     "optimizers": partial(write_optimizers, ADAPTERS),
+    "plans": partial(written_by, write_plans),
+    "numpy-script": partial(write_script, "numpy_script.py", ADAPTERS),
+    "torch-script": partial(write_script, "torch_script.py", ADAPTERS),
+    "project": partial(written_by, write_project),
     "surface.txt": surface,
     "modules.txt": modules,
     "outputs.txt": outputs,
@@ -78,6 +87,14 @@ PARTS = {
     "cluster.json": partial(on_api_server, "on_api_server.py"),
     "claim": partial(on_api_server, "kept_claim.py"),
 }
+
+
+def check_paths(scratch, part):
+    """Refuse a part that names a folder of this machine."""
+    folders = [str(folder).encode() for folder in (scratch, ROOT, (ROOT / ".cache").resolve())]
+    for file in (scratch / part, *(scratch / part).rglob("*")):
+        if file.is_file() and any(folder in file.read_bytes() for folder in folders):
+            sys.exit(f"{file.relative_to(scratch)} names a folder of this machine; add the file to `replace_folder`")
 
 
 def main(name, revision):
@@ -91,6 +108,7 @@ def main(name, revision):
         if not (release.folder / part).exists():
             with tempfile.TemporaryDirectory() as scratch:
                 record(release, Path(scratch).resolve() / part)
+                check_paths(Path(scratch).resolve(), part)
                 shutil.move(Path(scratch) / part, release.folder / part)
             print(f"recorded {name}/{part}", flush=True)
 

@@ -1,6 +1,6 @@
 """Let a release write the folders of a hub and its sites, with their history of rows, and an unused invitation."""
 
-from tests.released.federation import NAME, PORT, Federation
+from tests.released.federation import NAME, Federation
 from tests.released.recording.folders import finish
 from tests.released.serving import SITES
 from tests.support.federations import write_patients
@@ -9,7 +9,7 @@ from tests.support.federations import write_patients
 def write_federation(programs, folder):
     """Write the folders after a masked study, with the release's answers about them."""
     with Federation(folder, dict.fromkeys(["hub", *SITES], programs)) as federation:
-        federation.serve(f"--url=https://localhost:{PORT}")
+        federation.serve(f"--url=https://localhost:{federation.port}")
         federation.output("hub", "federation", "invite", NAME, *SITES)
         for seed, site in enumerate(SITES):
             write_patients(folder / site / "patients.csv", seed, rows=80)
@@ -29,7 +29,11 @@ def write_federation(programs, folder):
             "keys": federation.ask("north", "keys"),
             "jobs": federation.ask("north", "jobs"),
         }
-    # The hub's own .gitignore would keep its throwaway keys out of the record.
+    remove_transient_files(folder)
+    finish(folder, expected)
+
+
+def remove_transient_files(folder):
+    """Remove logs and locks, and the hub's own .gitignore, which would keep its throwaway keys out of the record."""
     for file in [*folder.rglob("*.log"), *folder.rglob("*.lock"), *folder.rglob(".gitignore")]:
         file.unlink()
-    finish(folder, expected)
