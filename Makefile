@@ -18,11 +18,13 @@ REAL_JOBS := $(patsubst %,'$(CELL)[%]',Study-member-masked-undisturbed Boosting-
   tests/integration/workloads/test_images_and_texts.py
 SUITES := test test-integration test-slow test-contract test-install test-stores test-manual test-adapters test-device test-lowest test-compile test-references test-r test-postgres test-wine test-api test-platforms test-chart e2e test-faults e2e-faults
 TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script_watch torch_defaults torch_internals torch_steps torch_tensors \
-  vectorized_comparison vectorized_refusals pretrained chat_tokens unusual_bases) tests/adapters/test_released.py::test_trainers_continue_with_their_stored_optimizers
+  vectorized_comparison vectorized_refusals pretrained chat_tokens unusual_bases) \
+  $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,federate_lightning federate_transformers monai)
 REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integration/agent/test_running.py \
-  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals)
+  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) tests/integration/disclosure/test_plans.py \
+  tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol workloads operator images/client images/aggregator cli
@@ -155,7 +157,7 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests and PyTorch's jobs on this ma
 test-slow: $(VENV)/.dev ## Run the tests that test and test-integration leave out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
 
-test-refusals: $(VENV)/.dev ## Run the part of test-slow that is about what a site refuses
+test-refusals: $(VENV)/.dev ## Run the part of test-slow that is about what a site refuses, with a real project and the search for patients in totals
 	$(PYTEST) -m slow $(REFUSAL_TESTS) $(ARGS)
 
 test-contract: $(VENV)/.dev ## Run each algorithm in processes, on hosts and at members; masked; killed (one: ARGS="-k Scaffold")
@@ -195,7 +197,7 @@ test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUI
 	$(BIN)/python -m pytest tests/chart $(ARGS)
 
 e2e: $(VENV)/.dev ## Run the end-to-end tests on a kind cluster (needs docker, kind, kubectl, helm)
-	$(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
+	$(if $(wildcard $(POSTGRES)/initdb),FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))") $(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
 
 e2e-smoke: $(VENV)/.dev ## Run the README's quick start on a kind cluster, and kill pods of a job (same needs)
 	$(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
