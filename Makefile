@@ -22,9 +22,12 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,federate_lightning federate_transformers monai)
+REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
+# The search for patients in the totals of each method.
+PATIENT_SEARCH := $(addprefix tests/integration/disclosure/test_plans.py::test_,no_combination_of_a_methods_totals_shows_fewer_than_five_patients \
+  leaving_out_each_site_shows_no_patient similar_stated_coefficients_show_patients_only_in_groups_of_risk sums_by_time_on_a_grid_show_no_patient)
 REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integration/agent/test_running.py \
-  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) tests/integration/disclosure/test_plans.py \
-  tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
+  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) $(PATIENT_SEARCH)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol workloads operator images/client images/aggregator cli
