@@ -34,9 +34,9 @@ def test_the_project_goes_on_with_its_history(folder, expected):
     with ProjectFederation(folder, UPGRADED) as federation:
         federation.start()
         stored = federation.stored_outcomes()
-        jobs = federation.ask("north", "jobs", PROJECT)
         close, new = federation.analyse("close-threshold", "new")
         (barred,) = federation.analyse("main", researcher="student")
+        jobs = federation.ask("north", "jobs", PROJECT)
         overview = federation.ask("hub", "federation", "show", NAME)
 
     assert kept(stored, expected["outcomes"]) == expected["outcomes"]

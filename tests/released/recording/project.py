@@ -1,6 +1,5 @@
 """Let a release write a project: its hub, three sites with their cohorts and history, and two researchers' logins."""
 
-import json
 import shutil
 
 import numpy as np
@@ -24,11 +23,12 @@ PROPOSAL = {
     "until": "2999-12-31",
 }
 FIRST_ANALYSES = ("main", "threshold", "subset", "threshold-outcome", "arithmetic", "plan", "curves")
-WITHDRAWN = "P-0-7"
+OUTSIDE_THE_SAMPLE = "P-0-7"
+IN_THE_SAMPLE = "P-0-8"
 
 
 def write_project(programs, folder):
-    """Write the folders after analyses, a refusal, a withdrawal, a refresh and a bar, with the release's answers."""
+    """Write the folders after analyses, a refusal, a refresh, a bar and withdrawals, with the release's answers."""
     add_program(folder, "researcher.py")
     tables = {site: _patients(seed, 200) for seed, site in enumerate(SITES)}
     tables["south"].loc[0, "age"] = 51  # the only patient between the thresholds 50 and 51
@@ -37,16 +37,27 @@ def write_project(programs, folder):
         federation.propose(**PROPOSAL)
         federation.analyse(*FIRST_ANALYSES, "close-threshold")
 
-        federation.output("north", "forget", "patients", WITHDRAWN)
+        federation.output("north", "forget", "patients", OUTSIDE_THE_SAMPLE)
         federation.analyse("main", researcher="student")
 
         for seed, (site, table) in enumerate(tables.items(), start=10):
-            export = pd.concat([table[table.patient_id != WITHDRAWN], _patients(seed, 120)])
+            export = pd.concat([table[table.patient_id != OUTSIDE_THE_SAMPLE], _patients(seed, 120)])
             export.to_csv(folder / site / "patients.csv", index=False)
         federation.propose(refresh="2027-01-01")
         federation.analyse("main")
 
         federation.output("south", "reject", PROJECT, "--researcher=student")
+    _withdraw_and_finish(programs, folder)
+
+
+def _withdraw_and_finish(programs, folder):
+    rows_before = cohort_rows(folder)
+    with ProjectFederation(folder, dict.fromkeys(PARTIES, programs)) as federation:
+        federation.start()
+        federation.output("north", "forget", "patients", IN_THE_SAMPLE)
+        assert cohort_rows(folder)["north"] < rows_before["north"] - 1, "no group hides the patient"
+        (report,) = federation.analyse("main")
+        assert "refusal" not in report, report
         expected = {
             "outcomes": federation.stored_outcomes(),
             "rows": cohort_rows(folder),
@@ -54,7 +65,7 @@ def write_project(programs, folder):
             "jobs": federation.ask("north", "jobs", PROJECT),
         }
     refusals = [outcome["refusal"] for outcome in expected["outcomes"] if "refusal" in outcome]
-    assert ["I(age > 51)" in refusal for refusal in refusals] == [True], json.dumps(refusals)
+    assert ["I(age > 51)" in refusal for refusal in refusals] == [True], refusals
     remove_transient_files(folder)
     finish(folder, expected | {"later": _later_reports(programs, folder)})
 
