@@ -56,8 +56,8 @@ def _withdraw_and_finish(programs, folder):
         federation.start()
         federation.output("north", "forget", "patients", IN_THE_SAMPLE)
         assert cohort_rows(folder)["north"] < rows_before["north"] - 1, "no group hides the patient"
-        (report,) = federation.analyse("main")
-        assert "refusal" not in report, report
+        # Only a threshold that was summed with the added patients forbids a close one.
+        federation.analyse("main", "threshold", "close-threshold")
         expected = {
             "outcomes": federation.stored_outcomes(),
             "rows": cohort_rows(folder),
@@ -65,7 +65,7 @@ def _withdraw_and_finish(programs, folder):
             "jobs": federation.ask("north", "jobs", PROJECT),
         }
     refusals = [outcome["refusal"] for outcome in expected["outcomes"] if "refusal" in outcome]
-    assert ["I(age > 51)" in refusal for refusal in refusals] == [True], refusals
+    assert ["I(age > 51)" in refusal for refusal in refusals] == [True, True], refusals
     remove_transient_files(folder)
     finish(folder, expected | {"later": _later_reports(programs, folder)})
 
