@@ -19,7 +19,7 @@ from tests.unit.workloads.studies.trials import effects, studied
 
 @pytest.fixture
 def strict(monkeypatch):
-    consent = {"consent": Consent(min_cell=5, event_times=False, quantiles=False)}
+    consent = {"consent": Consent(min_cell=5, event_times=False)}
     monkeypatch.setattr(study_table, "model_frame", lambda *given, **named: model_frame(*given, **named | consent))
 
 

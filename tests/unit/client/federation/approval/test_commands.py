@@ -145,6 +145,15 @@ def test_the_summary_names_all_readers_and_the_audit_log_has_its_columns(site):
     assert site.audit()[-1]["columns"] == ["age", "ill"]
 
 
+def test_show_lists_the_outputs_that_have_left_for_this_job_only(site):
+    site.announce(a_study("ill ~ age"))
+    assert "has left this site" not in site.show()
+    for uid, outputs in [(site.notice.uid, ["counts"]), ("other", ["times"]), (site.notice.uid, ["counts", "a fit"])]:
+        site.folder.audit("analyse", job="risk", job_uid=uid, outputs=outputs, told={"job_uid": site.notice.uid})
+    _, sent = site.show().split("What has left this site so far")
+    assert [line for line in sent.splitlines() if line.startswith("  - ")] == ["  - counts", "  - a fit"]
+
+
 def test_the_summary_has_refusals_risks_and_changes(site):
     site.announce(a_study("ill ~ age"))
     site.approve()

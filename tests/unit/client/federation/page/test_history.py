@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_client._federation.page.history import events
-from fedjob_client._policy.audit import Entry
+from fedjob_client._policy.audit import ROW_COUNT, Entry
 
 
 @pytest.mark.parametrize(("columns", "listed"), [(["age", "ill"], {"age", "ill"}), (["age"], {"age", "Ill"})])
@@ -32,3 +32,14 @@ def test_a_seed_does_not_count_as_masked():
     (job,) = events([seed])
     assert (job.masked_bytes, job.plain_bytes) == (0, 0)
     assert job.plain_contents == {"the sums' seeds, which open only the totals"}
+
+
+def test_the_recorded_outputs_are_listed_once_and_nothing_is_inferred_beside_them():
+    lines = [
+        Entry.model_construct(task="analyse", job_uid="one", sent_bytes=0, outputs=outputs, told={"examples": 46})
+        for outputs in (["counts", "a fit"], ["a fit", "quartiles"])
+    ]
+    (job,) = events(lines)
+    assert (job.outputs, job.plain_contents) == (["counts", "a fit", "quartiles"], set())
+    (job,) = events([*lines, Entry.model_construct(task="status", job_uid="one", outputs=[ROW_COUNT])])
+    assert job.plain_contents == {ROW_COUNT}

@@ -101,7 +101,7 @@ def test_a_wrong_address_is_explained_and_reaches_no_other_file(site, url):
 def test_the_log_adds_up_a_job_and_admits_what_it_cannot_read(site, url):
     job = {"job": "risk", "job_uid": "1", "project": NAME, "researcher": "ada"}
     for _ in range(250):
-        site.folder.audit("analyse", **job, sent_bytes=2, privacy={"masked": "Update"})
+        site.folder.audit("analyse", **job, sent_bytes=2, privacy={"masked": "Update"}, outputs=["effect of <b>"])
     with (site.path / "audit.jsonl").open("ab") as log:
         log.write(b'{"at": "\xff')
     site.folder.audit("federation", told={"event": "rotate"})
@@ -109,6 +109,7 @@ def test_the_log_adds_up_a_job_and_admits_what_it_cannot_read(site, url):
     page = get(f"{url}log").text
     for text in ("251 messages", "500 Bytes masked", "7 Bytes not masked", "ada", "are not shown: 1"):
         assert text in page
+    assert page.count("<li>effect of &lt;b&gt;</li>") == 1
     assert page.index("251 messages") < page.index("Replaced this site")
     assert "before=51" in get(f"{url}log?id=1").text
     assert get(f"{url}log?id=1&before=51").text.count("Sums for the analysis") == 51
