@@ -9,10 +9,12 @@ from tests.integration.disclosure.patients import patients, with_women
 from tests.integration.disclosure.protection import VICTIM
 from tests.support.disclosure.project import LocalProject
 from tests.support.disclosure.search import leaks
+from tests.support.disclosure.tasks import all_tasks, recorded_tasks
 
 WITHIN_SITES = "Surv(days, ill) ~ ward + marker + strata(.site)"
 CAUSES = {"formula": "Surv(days, end) ~ ward + marker + strata(.site)", "positive": "relapse", "competing": "death"}
 ON_A_GRID = {"formula": "Surv(days, ill) ~ ward + marker", "timeGrid": 300, "times": 300}
+FINE_GRAY_ON_A_GRID = {"formula": "Surv(days, end) ~ ward + marker", "model": "finegray", "timeGrid": 300}
 METHODS = {
     "weights": {"formula": "marker ~ ward", "propensity": "ward ~ age + sex"},
     "balance": {"formula": "ill ~ ward + sex", "propensity": "ward ~ marker + age", "estimand": "ATT"},
@@ -23,7 +25,7 @@ METHODS = {
     "means within sites": {"formula": "marker ~ ward * sex + age + strata(.site)", "effect": "ward"},
     "causes": {**CAUSES, "timeGrid": 300, "times": 300},
     "Fine and Gray": {**CAUSES, "model": "finegray"},
-    "periods": {"formula": WITHIN_SITES, "effect": "ward", "periods": 300},
+    "periods": {"formula": WITHIN_SITES, "effect": "ward", "periods": 300, "by": "ward"},
     "negative binomial": {"formula": "stays ~ marker + sex", "model": "negbin"},
     "validation": {
         "formula": "marker ~ age + pulse",
@@ -37,6 +39,35 @@ METHODS = {
         "describe": "load",
     },
     "chosen sites": {"formula": "marker ~ sex", "models": {"others": {"subset": ".site != 'east'"}}},
+    "pooled strata": {"formula": "ill ~ marker + strata(.site)", "model": "logistic"},
+    "linear mixed": {"formula": "marker ~ ward + (1 | .site)", "by": "ward", "site_estimates": True},
+    "logistic mixed": {"formula": "ill ~ marker + (1 | .site)"},
+    "ordinal": {"formula": "grade ~ marker + offset(log(age))", "model": "ordinal", "is_exception": True},
+    "overlap": {"formula": "marker ~ ward", "propensity": "ward ~ age", "is_exception": True},
+    "Fine and Gray across sites": {**CAUSES, **FINE_GRAY_ON_A_GRID},
+    "validation over time": {**ON_A_GRID, "validation": "Apparent"},
+}
+TASKS = {
+    "weights": {"TreatmentFit", "_Limits", "Balance", "WeightedFit"},
+    "means": {"Moments", "Quartiles", "Standardisation", "NewtonFit", "Treatment", "Means"},
+    "causes": {"FollowUp", "CoxFit", "EventTimes", "ExitTimes", "CauseTable", "StatedTimes", "_CompetingFit"},
+    "periods": {"Proportionality", "StratifiedLogRank"},
+    "negative binomial": {"PooledRate", "NegativeBinomialFit"},
+    "validation": {"Summation", "_Recalibration"},
+    "pooled strata": {"_WarmStart"},
+    "linear mixed": {"Scatter", "RestrictedFit", "SiteEstimates"},
+    "logistic mixed": {"MarginalFit"},
+    "ordinal": {"_TotalOffset"},
+    "overlap": {"Overlap"},
+    "Fine and Gray across sites": {"_SharedSets", "_AcrossSitesFit"},
+    "validation over time": {"_ShortSteps"},
+}
+"""Each task with one of the searches that reach it. The search asserts that."""
+WITHOUT_A_SITE = {"AtSomeSites"}
+BY_TIME = {"baseline hazard": {"LifeTable", "Risks"}, "weighted curves": {"WeightedLifeTable"}}
+NEVER_IN_PROJECTS = {
+    "_FirstIntercept",  # test_gate.py shows that a project refuses it
+    "_OtherEventTimes",  # no section asks for it; it only builds risk sets
 }
 
 
@@ -51,25 +82,39 @@ def followed(rows=240):
         days=random.integers(1, 300, rows) + 300 * (place // 8 % 2),
         end=np.take(["alive", "relapse", "death"], place % 3),
         stays=random.negative_binomial(2, 0.4, rows),
+        grade=place % 3,
     )
+
+
+@pytest.fixture
+def reached(monkeypatch):
+    return recorded_tasks(monkeypatch)
+
+
+def test_the_search_reaches_every_task():
+    assert TASKS.keys() <= METHODS.keys()
+    assert all_tasks() == sorted(set().union(*TASKS.values(), WITHOUT_A_SITE, *BY_TIME.values(), NEVER_IN_PROJECTS))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
-def test_no_combination_of_a_methods_totals_shows_fewer_than_five_patients(tmp_path, method):
+def test_no_combination_of_a_methods_totals_shows_fewer_than_five_patients(tmp_path, reached, method):
     project = LocalProject(tmp_path, followed(144), statistics={"allowSiteEstimates": True})
     project.fit("marker ~ ward + sex")
     result = project.fit(**METHODS[method]).result
     assert result.regression
     assert all(model.result for model in result.models or ())
+    assert reached >= TASKS.get(method, set())
+    assert reached.isdisjoint(NEVER_IN_PROJECTS)
     assert leaks(project, "marker") == []
 
 
 @pytest.mark.slow
-def test_leaving_out_each_site_shows_no_patient(tmp_path):
+def test_leaving_out_each_site_shows_no_patient(tmp_path, reached):
     project = LocalProject(tmp_path, patients(128, sites=4), statistics={"allowSiteEstimates": True})
     report = project.fit("marker ~ age + sex", validation="leave-site-out").report
     assert {record["site"] for record in report.validation} == {None, *project.sites}
+    assert reached >= WITHOUT_A_SITE
     assert leaks(project, "marker") == []
 
 
@@ -84,12 +129,14 @@ def test_similar_stated_coefficients_show_patients_only_in_groups_of_risk(tmp_pa
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("settings", [{}, {"propensity": "ward ~ age"}], ids=["baseline hazard", "weighted curves"])
-def test_sums_by_time_on_a_grid_show_no_patient(tmp_path, settings):
+@pytest.mark.parametrize("method", BY_TIME)
+def test_sums_by_time_on_a_grid_show_no_patient(tmp_path, reached, method):
+    settings = {"propensity": "ward ~ age"} if method == "weighted curves" else {}
     project = LocalProject(tmp_path, followed(192))
     report = project.fit(**ON_A_GRID, by="ward", effect="ward", **settings).report
     assert report.adjusted_survival
     assert report.survival
+    assert reached >= BY_TIME[method]
     assert leaks(project, "marker") == []
 
 

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from fedjob_client._compat.audit_lines import inferred_outputs
+from fedjob_client._policy.audit import ROW_COUNT, Entry
 from tests.support.federations import Consortium, confirm
 
 pytestmark = pytest.mark.slow
@@ -23,3 +25,16 @@ def test_a_unit_in_the_subset_reaches_the_report_and_the_sites_records(tmp_path)
         sums = [line["privacy"]["masked"] for line in audit if line["task"] == "survey" and line["sent_bytes"]]
         assert {"InputSurvey", "InputComparison"} <= {*sums}
         assert "also the excluded ones" in json.dumps([line for line in audit if line["task"] == "join"])
+
+        (joined,) = {tuple(line["analysis"]["sends"]) for line in audit if line["task"] == "join"}
+        rounds = {line["round"]: line["outputs"] for line in audit if line["task"] == "analyse" and line["sent_bytes"]}
+        assert ["each fit" in str(rounds[number]) for number in (1, 3)] == [False, True]
+        surveys = [line for line in audit if line["task"] == "survey" and line["sent_bytes"]]
+        compared = {line["privacy"]["masked"] for line in surveys if "excluded ones" in str(line.get("outputs"))}
+        assert compared == {"InputSurvey", "InputComparison"}
+        outputs = {output for line in audit for output in line.get("outputs", ())}
+        assert outputs - set(joined) == {ROW_COUNT}
+        assert all(ROW_COUNT in line["outputs"] for line in audit if inferred_outputs(Entry(**line)))
+        (uid,) = {line["job_uid"] for line in surveys}
+        _, sent = heart.agents["west"].command("show", uid).stdout.split("has left this site so far")
+        assert all(output in sent for output in outputs)

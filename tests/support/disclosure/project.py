@@ -125,7 +125,8 @@ class LocalProject:
         self.document = Project(**proposal, **of_hub, data="patients", columns=[*self.categories], sites=self.sites)
         offer = {name: {"categories": levels} for name, levels in self.categories.items()}
         data = {"patients": {"name": "table", "path": "patients.csv", "group": "id", "offer": offer}}
-        trainers = [f"builtin:{name}" for name in ("linear", "logistic", "poisson", "negbin", "cox", "finegray")]
+        models = ("linear", "logistic", "poisson", "negbin", "ordinal", "cox", "finegray")
+        trainers = [f"builtin:{name}" for name in models]
         for site in self.sites:
             self._folder_of(site).mkdir(parents=True, exist_ok=True)
             state = self.folder / site
