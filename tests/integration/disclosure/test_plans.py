@@ -15,6 +15,7 @@ WITHIN_SITES = "Surv(days, ill) ~ ward + marker + strata(.site)"
 CAUSES = {"formula": "Surv(days, end) ~ ward + marker + strata(.site)", "positive": "relapse", "competing": "death"}
 ON_A_GRID = {"formula": "Surv(days, ill) ~ ward + marker", "timeGrid": 300, "times": 300}
 FINE_GRAY_ON_A_GRID = {"formula": "Surv(days, end) ~ ward + marker", "model": "finegray", "timeGrid": 300}
+GRADE = "ordered(end, levels = c('alive', 'relapse', 'death'))"
 METHODS = {
     "weights": {"formula": "marker ~ ward", "propensity": "ward ~ age + sex"},
     "balance": {"formula": "ill ~ ward + sex", "propensity": "ward ~ marker + age", "estimand": "ATT"},
@@ -42,7 +43,7 @@ METHODS = {
     "pooled strata": {"formula": "ill ~ marker + strata(.site)", "model": "logistic"},
     "linear mixed": {"formula": "marker ~ ward + (1 | .site)", "by": "ward", "site_estimates": True},
     "logistic mixed": {"formula": "ill ~ marker + (1 | .site)"},
-    "ordinal": {"formula": "grade ~ marker + offset(log(age))", "model": "ordinal", "is_exception": True},
+    "ordinal": {"formula": f"{GRADE} ~ marker + offset(log(age))", "model": "ordinal", "is_exception": True},
     "overlap": {"formula": "marker ~ ward", "propensity": "ward ~ age", "is_exception": True},
     "Fine and Gray across sites": {**CAUSES, **FINE_GRAY_ON_A_GRID},
     "validation over time": {**ON_A_GRID, "validation": "Apparent"},
@@ -82,7 +83,6 @@ def followed(rows=240):
         days=random.integers(1, 300, rows) + 300 * (place // 8 % 2),
         end=np.take(["alive", "relapse", "death"], place % 3),
         stays=random.negative_binomial(2, 0.4, rows),
-        grade=place % 3,
     )
 
 
