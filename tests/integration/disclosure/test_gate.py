@@ -5,7 +5,10 @@ from dataclasses import dataclass, replace
 import numpy as np
 import pytest
 
+from fedjob_client._policy.audit import AuditReader
+from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.terms import site_consents
+from fedjob_client._program.auditor import Auditor
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._formula.tree import column
@@ -168,3 +171,20 @@ def test_what_has_passed_is_on_the_consent_screen_in_the_same_words(tmp_path):
     assert sent.site_estimate.declined in passed
     assert not any("robust" in line for line in gate.passed(1))
     assert all(site.effect.estimate is None for site in analysis.result.heterogeneity[0].sites)
+
+
+def test_the_audit_log_has_what_has_passed_in_each_round(tmp_path):
+    project = LocalProject(tmp_path, patients())
+    member = project.fit("marker ~ age").members["north"]
+    auditor = Auditor(tmp_path / "audit.jsonl")
+    auditor.begin(member.config, member, project._policies["north"])
+    masked = {"sent_bytes": 8, "privacy": {"masked": "Update"}}
+    auditor.write(Outgoing(task="join"), "hub")
+    auditor.write(Outgoing(task="analyse", round=1, refused="a rule"), "hub")
+    for number in (1, 3, 99):  # the last stands for an answer that was stored before a restart
+        auditor.write(Outgoing(task="analyse", round=number, **masked), "hub")
+
+    joined, refused, census, fit, stored = AuditReader(tmp_path / "audit.jsonl")
+    assert joined.outputs is refused.outputs is None  # the sites of a project tell no number of rows
+    assert ["each fit" in str(line.outputs) for line in (census, fit)] == [False, True]
+    assert {*census.outputs, *fit.outputs} < set(stored.outputs) < set(joined.analysis["sends"])
