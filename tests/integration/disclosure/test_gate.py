@@ -165,7 +165,7 @@ def test_what_has_passed_is_on_the_consent_screen_in_the_same_words(tmp_path):
     outline_of(analysis)
     member = analysis.members["north"]
     gate = member.table.site.gate
-    steps = ["InputSurvey", *range(1, len(analysis.exchanges))]
+    steps = [*POLICY.statistics, *range(1, len(analysis.exchanges))]
     passed = {line for step in steps for line in gate.passed(step) or ()}
     assert passed == set(POLICY.sent(member.config, site_consents(project._policies["north"])))
     assert sent.site_estimate.declined in passed
