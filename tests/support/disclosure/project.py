@@ -154,7 +154,7 @@ class LocalProject:
         _screen(analysis)
         if analysis.clearance:
             _survey(analysis, parameters)
-            _run_rounds(analysis, Study(**parameters))
+            run_recorded(analysis, Study(**parameters))
         return analysis
 
     def fit(self, formula, **settings):
@@ -249,14 +249,15 @@ def _survey(analysis, parameters):
     analysis.preparation = preparation
 
 
-def _run_rounds(analysis, algorithm):
+def run_recorded(analysis, algorithm):
+    """Run the rounds after the survey, and keep the totals of each."""
     finish = RoundStep.finish
 
     def answer(step, member):
         return algorithm.contribute(step.state, ClientSite(member.table, base=None, train=None))
 
     def record(step, totals):
-        assert set(totals.weights.values()) == {1}
+        assert not analysis.clearance or set(totals.weights.values()) == {1}
         values = {name: np.array(total) for name, total in totals.values.items()}
         name = f"round {step.state.round}"
         analysis.exchanges.append(Exchange(name, values, partial(answer, step), dict(step.state.arrays)))

@@ -31,8 +31,12 @@ def leaks(project, column):
     weights = pd.concat([part for part in measured if not part.empty], axis=1).fillna(0)
     weights /= np.linalg.norm(weights, axis=0)
     found = []
-    for observer in (HUB, *project.sites):
-        seen = weights[weights.index.get_level_values(0) != observer]
+    sites = weights.index.get_level_values(0)
+    views = [(observer, sites != observer) for observer in (HUB, *project.sites)]
+    if not getattr(project, "is_masked", True):  # the hub reads each site's part
+        views = [(HUB, sites == site) for site in project.sites]
+    for observer, rows_seen in views:
+        seen = weights[rows_seen]
         if rows := few_rows(seen.to_numpy()):
             found.append(Leak(observer, frozenset(value for _, value in seen.index[rows])))
     return found

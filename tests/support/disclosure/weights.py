@@ -13,6 +13,8 @@ import numpy as np
 import pandas as pd
 
 from fedjob_client._datasets.reading import frozen
+from fedjob_client._datasets.reading.reader import read_table
+from fedjob_workloads._studies.site import table as study_table
 
 ROUNDING = 1e-10
 """The share of a sum's size, or of its change, that may be only rounding."""
@@ -20,7 +22,7 @@ ROUNDING = 1e-10
 
 def weights_of(analysis, column):
     """Return a row for each site and patient, and a column for each affine total."""
-    if not analysis.clearance or column not in {feature.key for feature in analysis.preparation.features}:
+    if not analysis.preparation or column not in {feature.key for feature in analysis.preparation.features}:
         return pd.DataFrame()
     sites = [_Replay(analysis, site, column) for site in analysis.members]
     names = [
@@ -77,14 +79,21 @@ class _Replay:
         return np.concatenate(sums)
 
     def _reopen(self, trainer, values):
-        """Read the cohort with other values, under the verdict that the true ones got."""
+        """Read the cohort or the file with other values, under the verdict that the true ones got."""
         analysis = self._analysis
-        cohort = analysis.cohorts[self.name]
-        columns = {**cohort.table.columns, self._column: replace(cohort.table.columns[self._column], values=values)}
-        changed = replace(cohort, table=replace(cohort.table, columns=columns))
+
+        def changed(table):
+            column = replace(table.columns[self._column], values=values)
+            return replace(table, columns={**table.columns, self._column: column})
+
+        if analysis.clearance:
+            cohort = replace(analysis.cohorts[self.name], table=changed(analysis.cohorts[self.name].table))
+            reading = mock.patch.object(frozen, "load_cohort", lambda _: cohort)  # noqa: PT008 - a mock is slow
+        else:
+            reading = mock.patch.object(study_table, "read_table", lambda *options: changed(read_table(*options)))
         guard = trainer._open(replace(trainer._job, clearance=analysis.clearance))
         guard.source.strict_rules = None
-        with mock.patch.object(frozen, "load_cohort", lambda _: changed):  # noqa: PT008 - a mock is slow to build
+        with reading:
             guard.source.site.design = analysis.preparation.design
         trainer.answer_from(guard)
         trainer.preparation = None

@@ -1,7 +1,8 @@
-"""Name the optional figures of a study, for `Clearance.withheld`.
+"""Name the optional figures of a study, for `Clearance.withheld` and for those that a site withholds by itself.
 
-In a project, the sites decide together on each of these figures. It then covers the rows of all sites, or no site sends
-it. If only one site left it out, the difference to another total would be that site's part.
+In a project, the sites decide together on each of these figures; elsewhere one site's objection is enough. A figure
+then covers the rows of all sites, or none. If only one site left it out, the difference to another total would be that
+site's part.
 """
 
 import json
@@ -14,7 +15,19 @@ MODEL: Final = "model"
 """All figures of a further model that has too few patients."""
 ELIGIBLE: Final = "eligible"
 """The number of rows in the subset, complete or not."""
+GROUPS: Final = "groups"
+"""All sums within the levels of ``by``. Their numbers of rows are the `overall` figure of that variable."""
+CURVES_BY_GROUP: Final = "curves by group"
+"""The survival curves of the levels of ``by``, and the tests that compare them."""
+CURVES: Final = "curves"
+"""All sums by time, in a model that needs none itself."""
 CAUSE: Final = "the project withholds figures that could single out a few patients, alone or with its earlier analyses"
+SITE_CAUSE: Final = "a site has too few rows in some cell (statistics.allowSmallGroups)"
+
+
+def cause(clearance: Clearance | None) -> str:
+    """Return why a figure is withheld, for a note that names no site."""
+    return CAUSE if clearance else SITE_CAUSE
 
 
 def overall(variable: Node) -> str:

@@ -68,7 +68,7 @@ class SurveyStatistic(Statistic[Question, PooledSurvey]):
             return {self.answer_channel: site.summary(state.question)}
         schema, sums = site.summary_sums()
         answer: dict[str, Any] = {EXAMPLES: sums["rows"], SCHEMA: schema, **sums}
-        if schema.design.has_several_samples:
+        if schema.design.has_formula:
             answer[BLINDED] = figure_names(schema, site.blinded_columns())
         return answer
 

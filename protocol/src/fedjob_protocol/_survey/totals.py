@@ -130,7 +130,8 @@ def pool_totals(
     )
     warnings = tuple(line.replace(ALL_SITES, SOME_SITE, 1)[:MAX_MESSAGE] for line in survey.warnings)
     if blinded := [repr(column.name) for place, column in places(blank) if is_blinded(totals[f"{place}counted"])]:
-        problem = f"the sites were not compared in {shortened(blinded, 8)}, as some site has no rows for a model"
+        cause = "some site has no rows for a model, or withholds a small group"
+        problem = f"the sites were not compared in {shortened(blinded, 8)}, as {cause}"
         warnings = (f"{problem}; check the units and codes yourself"[:MAX_MESSAGE], *warnings)[:MAX_NOTES]
     errors = (*unlisted, *survey.errors)[:MAX_NOTES]
     survey = survey.model_copy(update={"basis": Basis.TOTALS, "warnings": warnings, "errors": errors})

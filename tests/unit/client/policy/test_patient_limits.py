@@ -18,6 +18,7 @@ from fedjob_client.testing import simulate
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._formula.tree import column
 from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.algorithms import DisclosureError, State
 from fedjob_workloads._studies.algorithm import Study
@@ -37,7 +38,6 @@ TRAINERS = ["builtin:logistic", "builtin:linear", "builtin:cox"]
     ("formula", "parameters"),
     [
         ("pulse ~ diet", {}),
-        ("pulse ~ age", {"by": "diet"}),
         ("pulse ~ dose", {}),
         ("pulse ~ I(rank > 57)", {}),
         ("pulse ~ I(rank > 30) + I(rank > 32)", {}),
@@ -47,7 +47,6 @@ TRAINERS = ["builtin:logistic", "builtin:linear", "builtin:cox"]
         ("pulse ~ arm * side", {}),
         ("pulse ~ 1", {"subset": "rank < 8"}),
         ("pulse ~ age + height + rank + I(rank^2)", {"subset": "rank < 12"}),
-        ("Surv(age, ill) ~ arm + strata(.site)", {"timeGrid": 5}),
     ],
 )
 def test_rows_of_few_patients_are_no_group(tmp_path, formula, parameters):
@@ -60,6 +59,19 @@ def test_rows_of_few_patients_are_no_group(tmp_path, formula, parameters):
     )
     assert Member(tmp_path, columns).answer(formula, **parameters) == ACCEPTED
     assert "statistics." in Member(tmp_path, columns, entry=GROUP).answer(formula, **parameters)
+
+
+@pytest.mark.parametrize(
+    ("job", "figure"),
+    [
+        (study("pulse ~ age", by="diet"), withheld.GROUPS),
+        (study("Surv(age, ill) ~ arm + strata(.site)", timeGrid=5), withheld.CURVES),
+    ],
+)
+def test_rows_of_few_patients_are_not_described(tmp_path, job, figure):
+    columns = visits(diet=np.where(AT == 7, "tube", "normal"))
+    assert not Member(tmp_path, columns).join(job).trainer.site.frame.consent.withheld
+    assert Member(tmp_path, columns, entry=GROUP).join(job).trainer.site.frame.consent.withholds(figure)
 
 
 @pytest.mark.parametrize("entry", [{}, {"ignore": ["patient_id"]}, {"offer": ["pulse", "diet", "age"]}])

@@ -47,7 +47,7 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
     [
         ("ill ~ arm * smokes", "arm:smokes"),
         ("ill ~ I(weight == 77.77)", "77.77"),
-        ({"by": "oldest"}, "oldest"),
+        ({"formula": "ill ~ oldest", "by": "oldest"}, "oldest"),
         ({"propensity": "arm ~ I(age > 68) + weight"}, "age > 68"),
         ({"propensity": "arm ~ exp(weight)"}, "exp(weight)"),
         ({"propensity": "arm ~ smokes + age"}, "arm:smokes"),

@@ -65,9 +65,9 @@ class SiteTable:
     unreadable = 0
     """The number of images that cannot be read, or of empty texts."""
     only_described: frozenset[str] = frozenset()
-    """Keys of the columns that no model uses. If one has a small group, the site withholds it and still takes part."""
+    """Keys of the columns whose values no model needs. If one has a small group, the site withholds it."""
     blinded_columns: frozenset[str] = frozenset()
-    """Keys of the columns that are surveyed in a sample of which this site has no row, so that it hides no other."""
+    """Keys of the columns that this site withholds, or in whose sample it has no row, so that it hides no other."""
     gate: OutputGate | None = None
     """Set by a workload that declares each figure of its rounds and statistics."""
     label_guess: Literal["Site", "Survey"] | None = None

@@ -32,7 +32,7 @@ def test_a_name_adds_nothing_to_the_ledger_and_hides_nothing_from_it(tmp_path):
     ledger = sites.ask("ill ~ I(age > 50)").ledger
     assert sites.ask("ill ~ older", derived={"older": "age > 50"}).ledger.columns == ledger.columns
     assert sites.refusal("ill ~ older", derived={"older": "age >= 50"})
-    assert sites.refusal("ill ~ 1", derived={"x": 'ifelse(age >= 50, "a", "b")'}, by="x")
+    assert "groups" in sites.ask("ill ~ 1", derived={"x": 'ifelse(age >= 50, "a", "b")'}, by="x").withheld
     described = sites.ask("ill ~ 1", derived={"x": "(age >= 50) + weight / 1e4"}, describe=["x"])
     assert described.refusal or described.withheld
 

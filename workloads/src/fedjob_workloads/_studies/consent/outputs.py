@@ -89,7 +89,8 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
             ),
             limits=(
                 "This needs `allowEventTimes`, or [a wide `timeGrid`](what-leaves.md#survival-analysis). "
-                "With neither setting, the report has no curves. The site refuses a job whose grid is too fine."
+                "With neither setting, the report has no curves. "
+                "If the grid is too fine, the site withholds the curves, or refuses a model that needs them."
             ),
             lines=lines_of(sent.curves),
         ),

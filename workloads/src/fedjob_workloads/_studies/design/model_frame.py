@@ -51,6 +51,13 @@ class Consent:
     """True under secure aggregation."""
     clearance: Clearance | None = None
     """In a project: the verdict of all sites. It decides which figures are withheld, in place of `min_cell`."""
+    withheld: frozenset[str] = frozenset()
+    """The figures without which the site's own rules accept the model."""
+
+    def withholds(self, *figures: str) -> bool:
+        """Return whether one of some figures stays at the site. In a project, the verdict says that."""
+        names = self.clearance.withheld if self.clearance else self.withheld
+        return any(figure in names for figure in figures)
 
     @property
     def score_groups(self) -> bool:

@@ -51,7 +51,7 @@ def arm_table(result: StudyResult, by: str | None, names: Names, min_count: int)
             if repeats_events or has_hidden_level:
                 continue
         variables.append(variable)
-    by_name = names.variable(by) if by else by
+    by_name = names.variable(by) if by and sizes else None  # a site may have withheld the groups
     return ArmTable(by=by_name, rows=arms.size_row(), events=events, variables=tuple(variables))
 
 

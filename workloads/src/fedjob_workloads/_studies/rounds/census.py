@@ -8,14 +8,18 @@ each site, of which only the sign is kept.
 The *selection* lists the study's variables, each an expression (`Node`) with a *key*, its normalised text. ``by`` is
 the column that defines the groups of Table 1. ``min_cell`` is the fewest patients that a site allows in a group.
 
+A site that withholds the rows of some levels *blinds* them: it sends huge negative numbers, which under masks are
+secret. The totals then tell nothing of the other sites either, and are stored as -1.
+
 In a project, the sites' common verdict, the *clearance*, says which counts none of them sends. No site's number of rows
 is known there, so the census also counts the sites that have any.
 """
 
+import secrets
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from itertools import islice
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
@@ -37,6 +41,10 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, outcome_codes, pooled_code_sums, pooled_codes
 from fedjob_workloads._studies.rounds.task import Memory
+
+_BLINDED: Final = -1
+_NOISE: Final = range(2**40, 2**52)
+"""Far more than any number of rows, and still exact as a float."""
 
 
 class Census:
@@ -206,6 +214,7 @@ class Census:
             weights = {client: int(totals["by_client"][client]) for client in weights}
         with_rows = [client for client, rows in weights.items() if rows]
         memory = {**totals, **flags, "clients": sorted(weights), "sites": sorted(with_rows)}
+        memory["levels"] = np.maximum(totals["levels"], _BLINDED)
         if self.clearance:  # every weight is 1
             _offered, _eligible, analysed = totals["rows"]
             memory["codes"] = pooled_codes(memory["codes"], analysed, memory.pop("powers"))
@@ -216,6 +225,9 @@ class Census:
 
     def level_rows(self, memory: Memory) -> dict[str, dict[str, int]]:
         """Return the rows of each level that occurs, by the key of its variable."""
+        if (memory["levels"] < _BLINDED).any():  # an aggregator of release 0.4.0 takes the noise for rows
+            problem = "a site withholds the counts of a small group, which this job's aggregator cannot leave out"
+            raise FormulaError(f"statistics.allowSmallGroups: {problem}; upgrade it, or change by or describe")
         counts = map(int, memory["levels"].tolist())  # the levels of all variables follow each other
         level_rows = {}
         for node, levels in self.candidates.items():
@@ -224,6 +236,15 @@ class Census:
                 continue
             level_rows[node.key] = _occurring(node, rows)
         return level_rows
+
+    def lacks_groups(self, level_rows: Mapping[str, Mapping[str, int]]) -> bool:
+        """Return whether a site has withheld the levels of ``by`` in the survey, or their rows in the census."""
+        by = self.selection.by
+        if by is None:
+            return False
+        if by not in self.candidates:
+            return OTHER in (functions.levels(by, self._surveyed.get) or ())
+        return _BLINDED in level_rows.get(by.key, {}).values()
 
 
 def withholds_eligible(selection: Selection, clearance: Clearance | None) -> bool:
@@ -249,24 +270,35 @@ def _cleared_flow(frame: Frame, clearance: Clearance) -> dict[str, Any]:
 
 
 def _analysed_keys(selection: Selection) -> set[str]:
-    """Return the keys of the model's variables and of ``by``. All other variables are only described in Table 1."""
-    return {node.key for node in (*selection.modelled, selection.by) if node}
+    """Return the keys of the model's variables. All other variables are only described, or divide the descriptions."""
+    return {node.key for node in selection.modelled}
 
 
 def _level_counts(frame: Frame, node: Node, levels: Levels) -> Any:
-    """Return the rows of each level. A column that is only described counts as empty if it has a rare one."""
+    """Return the rows of each level, unless the variable is only described and has a rare one."""
     is_only_described = node.key not in _analysed_keys(frame.selection)
     if is_only_described and _withholds_levels(frame, node):
-        return np.zeros(len(levels))
+        return _in_place_of_counts(frame, node, len(levels))
     codes = frame.codes(node, levels) + 1  # a missing value, -1, becomes 0
     return np.bincount(codes, minlength=len(levels) + 1)[1:]
 
 
 def _withholds_levels(frame: Frame, node: Node) -> bool:
     consent = frame.consent
-    if consent.clearance:
-        return withheld.overall(node) in consent.clearance.withheld
+    if consent.clearance or node == frame.selection.by:
+        return consent.withholds(withheld.overall(node))
     return consent.min_cell > 1 and frame.has_rare_level(node)
+
+
+def _in_place_of_counts(frame: Frame, node: Node, size: int) -> Any:
+    """Return what a site sends for levels that it withholds."""
+    consent = frame.consent
+    others_count = consent.clearance is None
+    if consent.is_masked and others_count:  # with zeros, the total could be the part of a single other site
+        return -np.array([secrets.choice(_NOISE) for _ in range(size)], dtype=float)
+    if node == frame.selection.by:  # the other sites' rows must not pass for the sizes of the groups
+        return np.full(size, -float(_NOISE.start))
+    return np.zeros(size)
 
 
 def _occurring(node: Node, rows: dict[str, int]) -> dict[str, int]:

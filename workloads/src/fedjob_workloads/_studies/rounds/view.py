@@ -69,7 +69,9 @@ class View:
         self.codes = _flagged(OUTCOME_CODES, self.counts["codes"])
         """The kinds of numbers that the outcome has, such as ``0``, ``1`` or ``fraction``."""
         self.level_rows = census.level_rows(self.counts)
-        """By the key of a variable: the number of rows with each of its levels."""
+        """By the key of a variable: the number of rows with each of its levels, or -1 if a site withholds that."""
+        self.lacks_groups = census.lacks_groups(self.level_rows)
+        """True if a site withholds the groups of ``by``, so that nothing is divided by them."""
 
     def memory(self, task: str) -> Memory:
         """Return the memory of a task."""

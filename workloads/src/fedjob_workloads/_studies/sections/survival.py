@@ -34,7 +34,7 @@ from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
 from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
+from fedjob_workloads._studies.survival.follow_up import FINE_GRID, FOLLOW_UP
 from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time, survival_curve
 from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
@@ -122,8 +122,8 @@ class SurvivalSection(Section):
         formula = self.view.formula
         by = self.view.selection.by
         if by and not self.levels:
-            if self._any_site_reports("small-group"):
-                reason = "a group is too small at a site"
+            if self._has_small_group:
+                reason = "a group has too few patients or events at a site"
             else:
                 reason = f"it needs 1 to {MAX_CURVES} groups"
             yield f"the survival curve is not split by {by.text}: {reason}"
@@ -159,6 +159,10 @@ class SurvivalSection(Section):
         """Return whether any site has raised a flag in its summary of the follow-up."""
         return bool(self.view.memory(FOLLOW_UP)[name])
 
+    @property
+    def _has_small_group(self) -> bool:
+        return self._any_site_reports("small-group") or self.view.lacks_groups
+
     @cached_property
     def _model(self) -> CoxModel:
         return CoxModel(self.view, weights_of(self.view))
@@ -166,6 +170,8 @@ class SurvivalSection(Section):
     @property
     def obstacle_to_curves(self) -> str | None:
         """The reason why the sites are not asked for curves, if there is one."""
+        if FINE_GRID in self.view.memory(FOLLOW_UP):
+            return f"the steps of timeGrid have too few events at a site; use a wider one, or {ALLOW}"
         if self._any_site_reports("recurs"):
             return "patients stay at risk after an event; for the time to the first one, select its rows with a subset"
         if not self._model.may_sum_by_time:
@@ -176,7 +182,7 @@ class SurvivalSection(Section):
     def levels(self) -> Levels:
         """The groups that get a curve each; empty if there is one curve for all rows."""
         by = self.view.selection.by
-        if by is None or self._any_site_reports("small-group"):
+        if by is None or self._has_small_group:
             return ()
         levels = self.view.levels(by)
         return levels if len(levels) <= MAX_CURVES else ()

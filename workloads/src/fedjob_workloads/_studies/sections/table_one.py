@@ -21,8 +21,8 @@ from fedjob_protocol._formula.derived import visible_columns
 from fedjob_protocol._formula.terms import distinct, label
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_result import Characteristic, Group, Summary, TableOne
-from fedjob_protocol._schemas.withheld import CAUSE
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
@@ -68,24 +68,29 @@ class TableOneSection(Section):
     @override
     def warnings(self) -> Iterator[str]:
         by = self.view.selection.by
-        if by and len(self._groups) < 2:
+        if by and len(self._groups) < 2 and not self.view.lacks_groups:
             yield f"by: {by.text} has fewer than two values in the analysed rows, so no groups are compared"
 
     @override
     def notes(self) -> Iterator[str]:
+        cause = withheld.cause(self.view.clearance)
+        by = self.view.selection.by
+        if by and self.view.lacks_groups:
+            yield f"the groups of {by.text} are neither counted nor compared, since {cause}; join the small ones"
         if not self.view.parameters.has_table_one:
+            if self._groups and any(len(table) == 1 for table in self._tables.values()):
+                yield f"the events are not divided by group, since {cause}"
             return
         shown_groups = {samples.variable: len(table) for samples, table in self._tables.items() if not samples.outcome}
         surplus = [node.text for node in self._described[self._max_variables :]]
-        withheld = [node.text for node in self._described[: self._max_variables] if not shown_groups.get(node)]
+        lacking = [node.text for node in self._described[: self._max_variables] if not shown_groups.get(node)]
         undivided = [node.text for node, count in shown_groups.items() if count == 1]
         approximate = [samples.variable.text for (samples, _), (_, is_exact) in self._quartiles.items() if not is_exact]
 
-        cause = CAUSE if self.view.clearance else "a site has too few rows in some cell (statistics.allowSmallGroups)"
         if surplus:
             yield f"Table 1 has no room for {shortened(surplus, 10)}"
-        if withheld:
-            yield f"Table 1 lacks {shortened(withheld, 10)}, since {cause}"
+        if lacking:
+            yield f"Table 1 lacks {shortened(lacking, 10)}, since {cause}"
         if undivided and self._groups:
             yield f"Table 1 does not divide {shortened(undivided, 10)} by group, since {cause}"
         if not self.view.has_quantiles:
@@ -103,7 +108,7 @@ class TableOneSection(Section):
     def _groups(self) -> Mapping[str, int]:
         """The number of rows with each level of ``by``."""
         by = self.view.selection.by
-        if by is None:
+        if by is None or self.view.lacks_groups:
             return {}
         if by.key not in self.view.level_rows or len(self.view.level_rows[by.key]) > MAX_GROUPS:
             raise FormulaError(f"by: {by.text} has dates, or more than {MAX_GROUPS} values; name a column of groups")
@@ -150,7 +155,7 @@ class TableOneSection(Section):
     @cached_property
     def _moments(self) -> Moments:
         view = self.view
-        by = view.selection.by
+        by = None if view.lacks_groups else view.selection.by
         groups = tuple(self._groups)
         variables = []
         for node in self._described[: self._max_variables]:

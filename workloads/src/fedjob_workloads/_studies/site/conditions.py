@@ -11,7 +11,7 @@ a value is *rare*, if it has fewer patients than ``sample.min_cell``. The site r
 A *plain* condition is an ordinary criterion for inclusion, such as ``age >= 18``. Expressions are trees of `Node`.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import combinations
 from typing import Final, NamedTuple
 
@@ -56,11 +56,15 @@ def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
         yield subset
 
 
-def singling_variables(variables: Iterable[Node], sample: Sample) -> Iterator[Node]:
-    """Yield the variables that break the rule, alone or with a threshold next to that of another."""
+def singling_variables(variables: Iterable[Node], sample: Sample, described: Collection[Node] = ()) -> Iterator[Node]:
+    """Yield the variables that break the rule, alone or with a threshold next to that of another.
+
+    Those that are only ``described`` may have few patients at one end of a scale, since the site then withholds them.
+    """
     thresholds: list[_Threshold] = []
     for variable in variables:
-        if any(_singles_out(node, sample) for node in expressions(variable)):
+        can_be_withheld = variable in described and _only_divides_a_scale(variable)
+        if not can_be_withheld and any(_singles_out(node, sample) for node in expressions(variable)):
             yield variable
         else:
             thresholds += _thresholds(variable, sample)
@@ -68,6 +72,18 @@ def singling_variables(variables: Iterable[Node], sample: Sample) -> Iterator[No
         are_close = abs(first.patients - second.patients) < sample.min_cell
         if are_close and _enclose_few(first, second, sample):
             yield from (first.variable, second.variable)
+
+
+def _only_divides_a_scale(variable: Node) -> bool:
+    """Return whether each level of a variable is one range of a column, as with ``age > 90`` and ``cut(age, …)``."""
+    node = unwrapped(variable)
+    if node.is_call("cut"):
+        joins_ranges = len(set(functions.labels(node))) < len(functions.breaks(node)) - 1
+        if joins_ranges:
+            return False
+    elif not node.is_call(*_THRESHOLDS):
+        return False
+    return [unwrapped(operand).kind for operand in operands(node) if operand.columns] == ["Column"]
 
 
 def _singles_out(node: Node, sample: Sample) -> bool:

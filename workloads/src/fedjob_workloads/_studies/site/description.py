@@ -9,8 +9,10 @@ from collections.abc import Iterator
 from fedjob_client._checks.survey_lines import column_lines
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
-from fedjob_protocol._numerics.patients import patient_total
+from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.summary import Question
@@ -18,6 +20,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.wording import in_words
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_workloads._studies.table_one.samples import Samples
 
 
 def check_lines(config: ClientConfig, trainer: Trainer) -> list[str] | None:
@@ -28,6 +31,7 @@ def check_lines(config: ClientConfig, trainer: Trainer) -> list[str] | None:
     site = trainer.site
     lines = [f"the study {in_words(site.study)}", f"it reads the columns {', '.join(_columns(site))}"]
     lines += [in_model(name, line) for name, frame in site.frames.items() for line in _rows(frame)]
+    lines += [in_model(name, line) for name, frame in site.frames.items() for line in _withheld(frame)]
     masked = ", and only as masked parts of sums" if secure_aggregation(config.privacy) else ""
     lines.append(f"sent before round 1, about the complete rows{masked}:")
     lines += column_lines(summary)
@@ -47,6 +51,38 @@ def _rows(frame: Frame) -> Iterator[str]:
     yield f"rows: {frame.offered} offered, {frame.eligible} in the subset, {len(frame)} complete"
     if frame.patients is not None:
         yield f"the limits count the {patient_total(len(frame), frame.patients)} patients of the complete rows"
+
+
+def _withheld(frame: Frame) -> Iterator[str]:
+    """Yield the figures that this site keeps back, and that the report therefore lacks for all sites."""
+    consent = frame.consent
+    by = frame.selection.by
+    if withheld.CURVES in consent.withheld:
+        yield "withheld, since the steps of timeGrid have too few events: the survival curves"
+    figures = []
+    if by and consent.withholds(withheld.GROUPS):
+        but_sizes = "" if consent.withholds(withheld.overall(by)) else " but their numbers of rows"
+        figures.append(f"all figures by {by.text}{but_sizes}")
+        by = None
+    elif by and frame.selection.formula.time and consent.withholds(withheld.CURVES_BY_GROUP):
+        figures.append(f"the survival curves by {by.text}")
+    groups = frame.values[by.key].as_category(by).levels if by else ()
+    for node in _in_table_one(frame):
+        overall, by_group = Samples(node, frame.values[node.key].levels, by, groups).withholds(frame)
+        if overall:
+            figures.append(f"{node.text} in Table 1")
+        elif by and by_group:
+            figures.append(f"{node.text} by {by.text}")
+    if figures:
+        few = f"fewer than {consent.min_cell} {counted_unit(frame.patients)}"
+        yield f"withheld, since a cell has {few}: {'; '.join(figures)}"
+
+
+def _in_table_one(frame: Frame) -> list[Node]:
+    """Return the variables that Table 1 may describe. A further model has only its outcome there."""
+    selection = frame.selection
+    nodes = selection.variables if selection.parameters.has_table_one else (selection.formula.outcome,)
+    return [node for node in nodes if len(frame) and node != selection.by and frame.values[node.key].kind != "Date"]
 
 
 def _columns(site: StudyTable) -> list[str]:

@@ -7,7 +7,8 @@ A site that has a policy accepts a study only if that is strict. Its `StrictRule
 3. ``check_levels`` checks the categories that the server sends after the survey.
 
 As in every job, the site also checks the columns of its file, and compares the rows with those of earlier jobs.
-Each model of a plan passes all of this, and `plan_rows` compares the models with each other.
+Each model of a plan passes all of this, and `plan_rows` compares the models with each other. No rule looks at the
+figures that `withholding` has taken out.
 
 The *survey* pools the sites' summaries of their columns before round 1, and its result is the *preparation*. The
 *frame* has the rows that the study analyses, and the *offer* is what the site's policy allows for this table.
@@ -27,10 +28,13 @@ from fedjob_client._tables.strict.row_sets import RowSet
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import RefusedError
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.site.plan_rows import columns_of, compare_models, rows_of, sets_by_model
 from fedjob_workloads._studies.site.source import StudySource
-from fedjob_workloads._studies.site.table import naming_model
+from fedjob_workloads._studies.site.table import StudyTable, naming_model
+from fedjob_workloads._studies.site.withholding import needed_columns
 
 
 class StudyGuard(TableGuard):
@@ -48,7 +52,7 @@ class StudyGuard(TableGuard):
             raise RefusedError("project: its rules count all rows of the cohort; remove heldOut and maxTrainSamples")
         for name, frame in site.frames.items():
             with naming_model(name):
-                columns_with_small_groups = small_groups(site, rows_of(site, frame), columns_of(site, frame), offer)
+                columns_with_small_groups = small_groups(site, rows_of(site, frame), _counted(site, frame), offer)
                 source.strict_rules.check(frame, columns_with_small_groups)
         if len(site.frames) > 1 and not source.clearance:
             compare_models(site, source.limits)
@@ -78,3 +82,12 @@ class StudyGuard(TableGuard):
     @override
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
         """Accept, since `check_file` has tested the columns that the formula builds."""
+
+
+def _counted(site: StudyTable, frame: Frame) -> list[Column]:
+    """Return the columns that are counted in a model's rows. Those of the survey are checked on joining."""
+    by = frame.selection.by
+    if by is None or withheld.overall(by) not in frame.consent.withheld:
+        return columns_of(site, frame)
+    uncounted = by.columns - needed_columns(frame, site.frames.values())
+    return [column for column in columns_of(site, frame) if column.key not in uncounted]

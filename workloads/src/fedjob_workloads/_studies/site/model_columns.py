@@ -23,6 +23,7 @@ from fedjob_protocol._formula.functions import Levels, operands, source_column
 from fedjob_protocol._formula.terms import Term, distinct, label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
@@ -31,6 +32,7 @@ from fedjob_workloads._studies.site.possible_cells import has_all_possible_cells
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.site.shapes import is_computed_number
 from fedjob_workloads._studies.survival.disclosure import local_events
+from fedjob_workloads._studies.survival.times import is_stratified_by_site
 
 LOST_CONCEALMENT: Final = 1e-4
 """The factor by which computed terms may lower the concealment of a row, beyond what its extreme values explain."""
@@ -42,9 +44,9 @@ class ModelColumns:
     """The columns and groups of a frame that has rows. Any use may raise `FormulaError`."""
 
     def __init__(self, frame: Frame) -> None:
-        self._frame = frame
+        self.frame = frame
         self._formula = frame.selection.formula
-        self._by = frame.selection.by
+        self._by = None if withheld.GROUPS in frame.consent.withheld else frame.selection.by
         self._strata = distinct(self._formula.strata)
         self.sample = Sample(frame.columns, frame.consent.min_cell, frame.offered_patients).of(frame.rows)
         # Within one site, .site is a constant, which `distinct` drops.
@@ -58,7 +60,7 @@ class ModelColumns:
     @cached_property
     def parameters(self) -> int:
         """The number of coefficients to which this site contributes."""
-        if self._frame.selection.parameters.model == ORDINAL:
+        if self.frame.selection.parameters.model == ORDINAL:
             intercepts = len(self._levels(self._formula.outcome)) - 1  # the thresholds between its levels
         elif self._formula.time is None:
             intercepts = 1
@@ -76,13 +78,13 @@ class ModelColumns:
 
     def events_by_period(self) -> Iterator[Array]:
         """Yield the events of each arm in each of the ``periods``, unless the site tells their times anyway."""
-        study = self._frame.selection.parameters
-        if not (study.periods and study.effect and self._formula.time) or self._frame.consent.event_times:
+        study = self.frame.selection.parameters
+        if not (study.periods and study.effect and self._formula.time) or self.frame.consent.event_times:
             return
-        periods = np.searchsorted(sorted(study.periods), self._frame.numbers(self._formula.time))
+        periods = np.searchsorted(sorted(study.periods), self.frame.numbers(self._formula.time))
         arms = self._factors([study.variable(study.effect)])
         cells = cells_of([periods, *map(self._codes, arms)])
-        has_event = local_events(self._frame)
+        has_event = local_events(self.frame)
         for number in np.unique(cells[has_event]):
             yield has_event & (cells == number)
 
@@ -110,12 +112,42 @@ class ModelColumns:
         only_for_by = set(map(label, self._tables_of_by())) - set(map(label, self._named_tables))
         return not only_for_by.isdisjoint(names)
 
+    @cached_property
+    def descriptions(self) -> list[Term]:
+        """The tables that Table 1 and the curves count: ``by`` alone, with the outcome, and with the strata."""
+        by = distinct([self._by])
+        others = [(), self._factors([self._formula.outcome]), self._strata] if by else []
+        return _distinct_terms(distinct([*by, *factors]) for factors in others)
+
+    @cached_property
+    def small_descriptions(self) -> dict[Term, Array]:
+        """Those of the `descriptions` that have small cells, each with a flag for the rows of these cells."""
+        checked = {*self._named_tables, *self._tables_of_by()}
+        found = {}
+        for table in self.descriptions:
+            cells = cells_of(map(self._codes, table))
+            sizes = self._cell_sizes(cells) if table in checked else patients_by_code(cells, self.sample.patients)
+            rows = (sizes < self.sample.min_cell)[cells]
+            if rows.any() or (table in checked and self._is_missed_guess(table)):
+                is_guess = len(_conditions(table)) > 1  # its answer must be the same for a few patients as for none
+                found[table] = rows | is_guess
+        return found
+
+    @cached_property
+    def fitted_columns(self) -> Array:
+        """``(rows, columns)``: the values that the fits multiply by each other, and sum."""
+        formula = self._formula
+        strata = () if is_stratified_by_site(formula) else self._strata  # within sites, no sum is by stratum
+        others = distinct([formula.outcome, *formula.offsets, *strata, *self._arm])
+        columns = [Column(), *self._columns, *self._main_effects(others), *self._coded(self._balanced)]
+        return Design(tuple(dict.fromkeys(columns))).matrix(self.frame)
+
     def isolates_rows(self) -> bool:
         """Return whether a weighted sum of the columns is, or nearly is, zero in all but a few rows."""
         formula = self._formula
         described = [node for node in self._described if self._values(node).kind == "Number"]
         described = [node for node in described if not self._is_factor(node)]
-        variables = [*self._frame.selection.modelled, *described]
+        variables = [*self.frame.selection.modelled, *described]
         computed = [node for node in variables if not self._is_factor(node) and node.kind == "Call"]
         others = distinct([formula.outcome, formula.start, formula.time, *formula.offsets, *self._strata, self._by])
         columns = [*self._columns, *self._main_effects([*others, *described, *self._numbers_inside(computed)])]
@@ -144,7 +176,7 @@ class ModelColumns:
         design = Design((intercept, *dict.fromkeys(columns)))
 
         def blocks() -> Iterator[Array]:
-            return (matrix for _, matrix in design.blocks(self._frame))
+            return (matrix for _, matrix in design.blocks(self.frame))
 
         return concealment(blocks, self.sample.min_cell, self.sample.patients)
 
@@ -170,21 +202,21 @@ class ModelColumns:
             if levels:
                 for position in range(len(levels)):
                     yield Column((Factor(variable, levels, position),))
-            elif np.isfinite(self._frame.values[variable.key].data).all():
+            elif np.isfinite(self.frame.values[variable.key].data).all():
                 yield Column((Factor(variable),))
 
     def _has_levels(self, variable: Node) -> bool:
-        return self._frame.values[variable.key].kind == "Category"
+        return self.frame.values[variable.key].kind == "Category"
 
     def _levels(self, variable: Node) -> Levels:
         """Return the levels that occur in this site's rows."""
-        values = self._frame.values[variable.key].as_category(variable)
+        values = self.frame.values[variable.key].as_category(variable)
         codes = np.unique(values.data[~np.isnan(values.data)])
         return tuple(values.levels[int(code)] for code in codes)
 
     def _values(self, node: Node) -> Values:
         """Return a variable of the frame, or compute a part of one."""
-        return self._frame.values.get(node.key) or self.sample.values(node)
+        return self.frame.values.get(node.key) or self.sample.values(node)
 
     def _is_factor(self, node: Node) -> bool:
         values = self._values(node)
@@ -195,7 +227,7 @@ class ModelColumns:
 
     def _codes(self, node: Node) -> Array:
         values = self._values(node)
-        study = self._frame.selection.parameters
+        study = self.frame.selection.parameters
         if node == self._formula.outcome and study.positive:  # the sums then tell only these causes from other values
             causes = filter(None, (study.positive, study.competing))
             return cells_of(np.isnan(values.positions(node, cause)) for cause in causes)
@@ -236,11 +268,11 @@ class ModelColumns:
 
     def _weighted_tables(self) -> Iterator[Term]:
         """Yield the tables in whose cells a weighted fit and its errors sum the outcome."""
-        treatment_model = self._frame.selection.treatment_model
+        treatment_model = self.frame.selection.treatment_model
         if treatment_model is None:
             return
         # The treated then have the weight 1, so subtracting the plain sums leaves the other arm.
-        arm = self._arm if self._frame.selection.parameters.estimand == "ATT" else ()
+        arm = self._arm if self.frame.selection.parameters.estimand == "ATT" else ()
         of_weights = [*self._balanced, *_products_within(treatment_model.variables)]
         for term in self._products:
             for other in (*self._products, *of_weights):
@@ -250,37 +282,45 @@ class ModelColumns:
                 yield distinct([*inputs, *self._factors(term)])
 
     def _tables_of_by(self) -> Iterator[Term]:
-        """Yield the tables that the results count for each group of ``by``."""
+        """Yield the tables that the results count for each group of ``by``, unless the site withholds them."""
         by = distinct([self._by])
-        if not by:
+        if not by or withheld.CURVES_BY_GROUP in self.frame.consent.withheld:
             return
         variables = [variable for term in self._terms for variable in term]
         is_modelled = any(variable.columns & by[0].columns for variable in variables)
-        if is_modelled or self._formula.time or self._frame.selection.parameters.site_estimates:
+        if is_modelled or self._formula.time or self.frame.selection.parameters.site_estimates:
             yield distinct([*by, *self._factors([self._formula.outcome])])
             yield distinct([*by, *self._strata])
 
     def _has_small_cell(self, factors: Term) -> bool:
-        cells = cells_of(map(self._codes, factors))
+        sizes = self._cell_sizes(cells_of(map(self._codes, factors)))
+        return bool(sizes.min() < self.sample.min_cell) or self._is_missed_guess(factors)
+
+    def _cell_sizes(self, cells: Array) -> Array:
         sizes = patients_by_code(cells, self.sample.patients)
         cluster = self._formula.cluster
         if cluster and cluster.columns:  # a cell also needs enough clusters, since each may be one patient
-            cluster_counts = patients_by_code(cells, self._frame.clusters.astype(np.uint64))
+            cluster_counts = patients_by_code(cells, self.frame.clusters.astype(np.uint64))
             sizes = np.minimum(sizes, cluster_counts)
-        return bool(sizes.min() < self.sample.min_cell) or self._is_missed_guess(factors)
+        return sizes
 
     def _is_missed_guess(self, factors: Term) -> bool:
         """Return whether the job's own conditions meet in no row although they could.
 
         That counts like a small cell. Otherwise a refusal would confirm that some patient meets them all.
         """
-        conditions = [factor for factor in factors if source_column(factor) is None]
+        conditions = _conditions(factors)
         if len(conditions) < 2:
             return False
         codes = [self._codes(condition) for condition in conditions]
         filled_cells = cells_of(codes).max() + 1
         all_cells = math.prod(len(np.unique(values)) for values in codes)
         return bool(filled_cells < all_cells) and not has_all_possible_cells(conditions, self.sample)
+
+
+def _conditions(factors: Term) -> list[Node]:
+    """Return the factors that the job computes."""
+    return [factor for factor in factors if source_column(factor) is None]
 
 
 def _products_within(variables: Iterable[Node]) -> Iterator[Term]:

@@ -65,6 +65,8 @@ def sets_by_model(site: StudyTable, min_cell: int) -> dict[str, list[RowSet]]:
 
 
 def _groups(frame: Frame) -> Iterator[Array]:
+    if clearance := frame.consent.clearance:  # the groups that a project sends follow from its verdict
+        frame = replace(frame, consent=replace(frame.consent, withheld=frozenset(clearance.withheld)))
     for selection in fits_of(frame.selection):
         yield from ModelColumns(replace(frame, selection=selection)).groups()
 

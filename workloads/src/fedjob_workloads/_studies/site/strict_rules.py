@@ -88,7 +88,8 @@ class StrictRules:
             return
         check_dates(_summed(selection), selection.formula, sample)
         computed = [variable for variable in selection.required if variable.kind == "Call"]
-        _refuse_singling(singling_variables([*computed, *selection.computed_descriptions], sample), sample)
+        described = selection.computed_descriptions
+        _refuse_singling(singling_variables([*computed, *described], sample, _only_described(selection)), sample)
         _refuse_singling(_with_telling_sign(formula, sample), sample)
         if not self._allows_small_groups and (joint := joint_variables(selection)):
             raise RefusedError(f"statistics.allowSmallGroups: {changed_treatment(joint)}, {_EXCEPTION}")
@@ -108,7 +109,8 @@ class StrictRules:
         model = ModelColumns(frame)
         sample = model.sample
         if len(frame) < frame.eligible:  # without the incomplete rows, a group may have become small
-            _refuse_singling(singling_variables(_summed(frame.selection), sample), sample)
+            described = _only_described(frame.selection)
+            _refuse_singling(singling_variables(_summed(frame.selection), sample, described), sample)
         reasons = [*objections(frame), *_site_estimates(frame, self.limits)]
         ratio = self.limits.max_parameter_ratio
         if model.parameters > ratio * sample.patient_count:
@@ -220,6 +222,11 @@ def _summed(selection: Selection) -> tuple[Node, ...]:
     return (*selection.modelled, *selection.computed_descriptions)
 
 
+def _only_described(selection: Selection) -> list[Node]:
+    """Return the computed variables that neither enter a fit nor choose its rows."""
+    return [node for node in selection.computed_descriptions if node not in selection.required]
+
+
 def _is_left_out(selection: Selection, columns: Mapping[str, Values]) -> bool:
     """Return whether the subset excludes this site by its name. Having no row then answers no guess."""
     return SITE in columns and leaves_out(selection.parameters.subset, columns[SITE].levels[0])
@@ -291,7 +298,7 @@ def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: 
     names = sorted(columns_with_small_groups) if columns_with_small_groups else list(model.small_tables())
     if names:
         if not columns_with_small_groups and model.is_crossed_only_for_by(names):
-            remedy = "`by` (--by) asks for these counts, so omit it, join values"
+            remedy = "`by` (--by) asks for these counts, which a model's sums show too, so omit it, join values"
         elif not columns_with_small_groups and model.has_known_weights:
             remedy = "weights from factors alone show each combination of them, so join values, use fewer factors"
         elif frame.selection.parameters.subset:

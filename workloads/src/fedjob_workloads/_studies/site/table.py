@@ -35,6 +35,7 @@ from fedjob_client._tables.declared import declared_kinds
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.reading.settings import column_keys, reference_levels
 from fedjob_client._tables.site_table import SiteTable
+from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._formula import sites
@@ -62,7 +63,14 @@ from fedjob_workloads._studies.inputs.declaration import figures_of
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outline import site_outline
-from fedjob_workloads._studies.site.surveyed_rows import blinded_columns, only_in, rows_of_survey, surveyed_rows
+from fedjob_workloads._studies.site.surveyed_rows import (
+    blinded_columns,
+    may_blind,
+    only_in,
+    rows_of_survey,
+    surveyed_rows,
+)
+from fedjob_workloads._studies.site.withholding import only_described, with_withheld
 
 Screen: TypeAlias = Callable[[Table, Selection, Mapping[str, Values], Array | None], None]
 """A strict site's check of a study, given the columns that it reads and the patient of each row."""
@@ -96,15 +104,16 @@ class StudyTable(SiteTable):
         """For each model: the categories that were read as numbers, for the sake of another model."""
         self.frames = self._frames(table.columns.keys() - unusable_keys, consent, screen)
         """The frame of each model by its name, but for those that a project's sites have refused."""
+        with naming_model(MAIN):
+            self.frames = with_withheld(self.frames)
         self.frame = self.frames[MAIN]
         selections = [frame.selection for frame in self.frames.values()]
         self.surveyed_rows = surveyed_rows(self.frames.values())
         self.blinded_columns = blinded_columns(self.frames.values())
 
         forbids_small_groups = consent.min_cell > 1
-        if forbids_small_groups:  # a small group in a column that only Table 1 reads is withheld, and not refused
-            in_further_models = (selection.read for selection in selections[1:])
-            self.only_described = _only_described(self.frame.selection).difference(*in_further_models)
+        if forbids_small_groups:  # a small group that only descriptions would show is withheld, and not refused
+            self.only_described = only_described(self.frames.values())
         self.design = self._surveyed_design()
         factors = _union(selection.categorical for selection in selections)
         factors |= _union(self._own_factors.values())
@@ -119,6 +128,8 @@ class StudyTable(SiteTable):
         table = replace(table, columns={**table.columns, **surveyed})
         rows = rows_of_survey(self.frames.values(), is_plan=bool(study.models))
         self.train = replace(self.train, table=table, numbers=self.offered_rows[rows])
+        if may_blind(self.frames.values()):  # a total without this site could be the part of a single other one
+            self.blinded_columns |= withheld_columns(self, consent.min_cell)
 
     def _check_derived_names(self, table: Table) -> None:
         for derived in self.study.derived:
@@ -357,15 +368,6 @@ def group_codes(table: Table, key: str, rows: Array) -> Values:
         column_of(table, key, "that the study names")  # raises the error for a missing column
     codes = table.groups[key][rows]
     return Values(np.where(codes < 0, np.nan, codes))
-
-
-def _only_described(selection: Selection) -> frozenset[str]:
-    """Return the columns that only Table 1 reads."""
-    analysed_keys: set[str] = set()
-    for node in (*selection.required, *selection.formula.variables, selection.by, selection.parameters.subset):
-        if node is not None:
-            analysed_keys |= node.columns
-    return _union(node.columns for node in selection.described) - analysed_keys
 
 
 def _with_levels(column: Column) -> Column:

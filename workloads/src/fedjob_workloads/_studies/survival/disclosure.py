@@ -20,6 +20,7 @@ from fedjob_protocol._numerics.patients import (
     patients_by_code,
     patients_of,
 )
+from fedjob_protocol._schemas import withheld
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent.rules import ALLOW, NO_CONSENT, STRATIFY
@@ -43,10 +44,15 @@ def objections(frame: Frame) -> list[str]:
         return []
     reasons = list(period_objections(frame, local_events(frame)))
     # Such a model needs no sums by time. If the site does not consent to them, the study merely has no curves.
-    if is_stratified_by_site(formula) and grid is None:
+    if is_stratified_by_site(formula) and (grid is None or withheld.CURVES in frame.consent.withheld):
         return reasons
-    times = exact_times(frame, local_events(frame)).rounded(grid)
-    return [*reasons, *_objections(frame, times)]
+    return [*reasons, *objections_to_times(frame)]
+
+
+def objections_to_times(frame: Frame) -> list[str]:
+    """Return why a site sends no sums by the times of a study with ``Surv()``, or by the steps of its grid."""
+    times = exact_times(frame, local_events(frame)).rounded(frame.selection.parameters.time_grid)
+    return list(_objections(frame, times))
 
 
 def period_objections(frame: Frame, events: Any) -> Iterator[str]:
@@ -83,11 +89,23 @@ def has_small_group(frame: Frame, *columns: Any, rows: Any = slice(None)) -> boo
     return bool((patients_by_code(cells, patients_of(frame.patients, rows)) < min_cell).any())
 
 
+def keeps_curves_whole(frame: Frame) -> bool:
+    """Return whether a site, or the verdict of its project, allows no curve for each level of ``by``."""
+    by = frame.selection.by
+    if by is None:
+        return False
+    consent = frame.consent
+    is_withheld = consent.withholds(withheld.CURVES_BY_GROUP, withheld.GROUPS)
+    return (
+        is_withheld or withheld.CURVES_BY_GROUP in consent.withheld or has_small_group(frame, frame.values[by.key].data)
+    )
+
+
 def curve_groups(frame: Frame, levels: tuple[str, ...]) -> Any:
     """Return each row's position among the levels of ``by``, or 0 without any; raise `DisclosureError` for few rows."""
     by = frame.selection.by
     groups = frame.codes(by, levels) if by and levels else np.zeros(len(frame))
-    if has_small_group(frame, groups):
+    if has_small_group(frame, groups) or (levels and keeps_curves_whole(frame)):
         raise DisclosureError(f"a survival curve has fewer than {frame.consent.min_cell} rows; join small groups")
     return groups
 
@@ -137,7 +155,8 @@ def _reveals_rows(frame: Frame, times: Times) -> bool:
     formula = frame.selection.formula
     strata = local_strata(frame)
     is_summed = times.start < times.stop
-    inputs = distinct([*(node for term in formula.terms for node in term), *formula.offsets, frame.selection.by])
+    by = None if withheld.CURVES_BY_GROUP in frame.consent.withheld else frame.selection.by
+    inputs = distinct([*(node for term in formula.terms for node in term), *formula.offsets, by])
 
     def is_rare(*columns: Any) -> bool:
         return has_small_group(frame, strata, *columns, rows=is_summed)

@@ -18,12 +18,13 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
+from fedjob_protocol._schemas import withheld
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.survival.disclosure import has_small_group
+from fedjob_workloads._studies.survival.disclosure import keeps_curves_whole
 from fedjob_workloads._studies.survival.times import NEARLY_TIED, Times, exact_times
 
 FOLLOW_UP: Final = "follow-up"
@@ -32,8 +33,13 @@ _FLAGS: Final = {
     "recurs": "whether a patient is at risk again after an event",
     "seems-to-recur": "whether rows often start at the event of the row before them",
     "loses-events": "whether a row with an event lies within one step of the grid",
-    "small-group": "whether a group is too small for a survival curve",
+    "small-group": "whether a group, or a step of the grid, is too small for a survival curve",
 }
+FINE_GRID: Final = "fine-grid"
+"""A memory has this entry if some site withholds all curves, since the grid has too few events in a step."""
+_ALL_CURVES: Final = 2.0**20
+"""The value of ``small-group`` that says so, which no number of sites reaches. A further sum would not fit the uploads
+of release 0.4.0. Its aggregator asks for the times all the same, and the site then refuses."""
 
 
 @dataclass(frozen=True)
@@ -50,26 +56,28 @@ class FollowUp(Task):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         view = self.view
         cluster = self.view.formula.cluster
-        by = self.view.selection.by
         times = exact_times(frame, view.outcome.values(frame))
         # Only Surv(start, stop, event) can give a patient several intervals.
         has_start = view.formula.start is not None
         has_ids = bool(cluster and cluster.columns)  # cluster(id), as opposed to cluster(.site)
         # A row whose start and stop round to the same time has no length, and drops out with its event.
         loses_events = (times.rounded(view.parameters.time_grid).has_event != times.has_event).any()
+        withholds_curves = withheld.CURVES in frame.consent.withheld
         return {
             "time": times.stop.sum(),
             "offset": view.standardisation.design.offset(frame).sum(),
             "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
             "seems-to-recur": float(has_start and not has_ids and _seems_to_recur(times)),
-            "loses-events": float(loses_events),
-            "small-group": float(by is not None and has_small_group(frame, frame.values[by.key].data)),
+            "loses-events": float(loses_events and not withholds_curves),
+            "small-group": _ALL_CURVES if withholds_curves else float(keeps_curves_whole(frame)),
         }
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         means = {name: totals[name] / self.view.rows for name in _MEANS}
         flags = {name: np.sign(totals[name]) for name in _FLAGS}  # 1 if any site has raised it
+        if totals["small-group"] >= _ALL_CURVES:
+            flags |= {FINE_GRID: 1, "recurs": 1}  # the second makes sites of release 0.4.0 leave out the curves too
         return {DONE: 1, **means, **flags}
 
 

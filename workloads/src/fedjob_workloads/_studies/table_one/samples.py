@@ -62,12 +62,13 @@ class Samples:
 
     def withholds(self, frame: Frame) -> tuple[bool, bool]:
         """Return whether the site has a small cell in all its rows, and in some group."""
-        if clearance := frame.consent.clearance:
-            overall = withheld.overall(self.variable) in clearance.withheld
-            return overall, overall or withheld.by_group(self.variable) in clearance.withheld
-        if frame.consent.min_cell <= 1:  # the site allows small groups
-            return False, False
-        return frame.once(("withholds", self), lambda: self._find_small_cells(frame))
+        consent = frame.consent
+        overall = consent.withholds(withheld.overall(self.variable))
+        by_group = overall or consent.withholds(withheld.by_group(self.variable), withheld.GROUPS)
+        if consent.clearance or consent.min_cell <= 1:  # the verdict is final, or the site allows small groups
+            return overall, by_group
+        is_small, has_small_group = frame.once(("withholds", self), lambda: self._find_small_cells(frame))
+        return overall or is_small, by_group or has_small_group
 
     def _find_small_cells(self, frame: Frame) -> tuple[bool, bool]:
         is_category = bool(self.levels) and not self.outcome

@@ -7,6 +7,7 @@ from itertools import islice
 import numpy as np
 from typing_extensions import override
 
+from fedjob_client._datasets.offer import offer_of
 from fedjob_client._tables.pooled.judge import MAX_COLUMNS
 from fedjob_client._tables.pooled.ledger import Column, Ledger
 from fedjob_client._tables.pooled.refusals import in_model, too_many_columns
@@ -43,6 +44,8 @@ class StudyAnalysis(Analysis):
     def __init__(self, config: ClientConfig, project: Project, rows: CohortRows) -> None:
         self._declared = Declared(project)
         self._rows = rows
+        offer = offer_of(config.data)
+        self._is_exception = offer is not None and offer.is_exception
         listed = (config.privacy.columns if config.privacy else None) or ()
         categories = {name_key(column.name): column.categories or () for column in listed}
         ignored = column_keys(table_settings(config.data).ignore)
@@ -104,7 +107,8 @@ class StudyAnalysis(Analysis):
         seems_linear = model is None and selection.formula.time is None and not variables.is_factor(outcome)
         may_be_linear = model == "linear" or (model is None and not self._has_events(selection, variables))
         gaps = gaps_of(selection, self._declared, ledger)
-        study = CodedStudy(selection, variables, gaps=gaps, is_linear=model == "linear" or seems_linear)
+        is_linear = model == "linear" or seems_linear
+        study = CodedStudy(selection, variables, gaps=gaps, is_linear=is_linear, is_exception=self._is_exception)
         alone = replace(study, gaps=Gaps())  # for the figures that are not compared with other rows
 
         by_site_advice = form.by_site_advice(selection, may_be_linear=may_be_linear)

@@ -12,7 +12,7 @@ from functools import cached_property
 from itertools import combinations
 
 from fedjob_client._tables.pooled.ledger import EVERYONE, Column, product, unique
-from fedjob_client._tables.pooled.submission import Figure
+from fedjob_client._tables.pooled.submission import Figure, columns_of
 from fedjob_protocol._formula.functions import operands, source_column
 from fedjob_protocol._formula.terms import Formula, Term, distinct, label
 from fedjob_protocol._formula.tree import Node, column
@@ -35,6 +35,7 @@ class CodedStudy:
     """True if the fit gives all rows the same weight."""
     gaps: Gaps
     """The columns whose missing values a refusal names as a possible cause."""
+    is_exception: bool = False
 
     @property
     def formula(self) -> Formula:
@@ -62,6 +63,13 @@ class CodedStudy:
     def multipliers(self) -> list[Term]:
         """The parts of the formula by which a fit multiplies each term."""
         return [(self.formula.outcome,), *self.terms, *((offset,) for offset in distinct(self.formula.offsets))]
+
+    @cached_property
+    def needed_by(self) -> Node | None:
+        """``by``, unless its groups can be withheld. A model may have them too, and an exception may be for them."""
+        by = self.selection.by
+        sharing = [node for node in self.selection.modelled if by and node.columns & by.columns]
+        return by if self.is_exception or self.variables.groupings(*sharing) else None
 
     @cached_property
     def eligible(self) -> Column:
@@ -106,7 +114,7 @@ def analysed_rows(study: CodedStudy) -> Iterator[Figure]:
 
 def factors(study: CodedStudy) -> Iterator[Figure]:
     """Yield the groups of each factor and of ``by``. Groups come before numbers, as they then need fewer patients."""
-    for node in distinct([*study.formula.variables, study.selection.by]):
+    for node in distinct([*study.formula.variables, study.needed_by]):
         if study.variables.is_factor(node):
             yield study.figure([node], study.variables.described(node))
 
@@ -162,11 +170,24 @@ def products_with_factors(study: CodedStudy) -> Iterator[Figure]:
 
 
 def groups_of_curves(study: CodedStudy) -> Iterator[Figure]:
-    """Yield the cells of ``by`` that survival curves and the sites' own estimates count."""
+    """Yield the cells of ``by`` that survival curves and the sites' own estimates count, and the model's sums too."""
+    if study.needed_by and (study.formula.time or study.selection.parameters.site_estimates):
+        yield from _outcome_and_strata(study, study.needed_by)
+
+
+def described_groups(study: CodedStudy) -> Iterator[Figure]:
+    """Yield the groups of a ``by`` that the model does without, and the cells of their survival curves."""
     by = study.selection.by
-    if by and (study.formula.time or study.selection.parameters.site_estimates):
-        for others in ((study.formula.outcome,), distinct(study.formula.strata)):
-            yield study.figure([by, *others], crossed(study.variables.groupings(by, *others)))
+    if by is None or study.needed_by:
+        return
+    yield Figure(withheld.GROUPS, study.within(study.variables.described(by)))
+    if study.formula.time:
+        yield Figure(withheld.CURVES_BY_GROUP, columns_of(_outcome_and_strata(study, by)))
+
+
+def _outcome_and_strata(study: CodedStudy, by: Node) -> Iterator[Figure]:
+    for others in ((study.formula.outcome,), distinct(study.formula.strata)):
+        yield study.figure([by, *others], crossed(study.variables.groupings(by, *others)))
 
 
 def table_one(study: CodedStudy) -> Iterator[Figure]:

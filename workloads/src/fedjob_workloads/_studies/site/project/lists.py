@@ -27,7 +27,7 @@ REQUIRED: Final[tuple[Listing, ...]] = (
     treatment_columns.standardised_columns,
 )
 """If one of these figures fails, the study is refused."""
-OPTIONAL: Final[tuple[Listing, ...]] = (columns.table_one, columns.flow_of_rows)
+OPTIONAL: Final[tuple[Listing, ...]] = (columns.described_groups, columns.table_one, columns.flow_of_rows)
 """If one of these fails, all sites withhold it."""
 FITTED: Final[tuple[Listing, ...]] = (
     columns.pairs_of_terms,
