@@ -78,7 +78,9 @@ def _studies() -> Iterator[str]:
             "If the outcome has more than two values, the study needs the same `positive`, and cannot select its "
             "subset by the outcome."
         ),
-        "`heldOut`, `testPath`": "The held-out rows are not offered.",
+        "`heldOut`, `testPath`": (
+            "The held-out rows are not offered. With `heldOut`, the site refuses a new project with studies."
+        ),
         "`missing`, `classes`, `classWeights`, `split`": "These have no effect; a formula uses the complete rows.",
     }
     yield table(("the policy has", "effect"), effects.items())

@@ -105,7 +105,7 @@ class PresentFile:
         by_chance = _CHANCE_MATCHES_OF_A_COPY * copies
         if not has_ids:  # where most rows look alike, nothing else tells the patients apart
             by_chance = min(by_chance, min(len(digests), len(used)) // 2)
-        return is_equal & (is_equal.sum() >= by_chance + self.min_cell)
+        return np.asarray(is_equal & (is_equal.sum() >= by_chance + self.min_cell))
 
 
 def _used_tokens(usage: Usage) -> Array:
