@@ -74,6 +74,9 @@ def assert_the_steward_reads_the_refusal(team):
     listing = north.command("jobs", "heart-risk").stdout
     print(listing)
     assert 'by: "sex"' in listing
+    assert "Its smallest group here has" in screen
+    team.project().cancel(5)
+    wait_until(lambda: "Cancelled: " in north.command("show", "heart-risk-5").stdout, "the news of the cancellation")
 
 
 def test_the_report_of_two_sites_also_shows_the_sample_and_an_exception(tmp_path):
