@@ -111,8 +111,8 @@ class Entry(BaseModel):
     outputs: list[str] | None = None
     """What the message discloses. A study's sums and comparisons have the lines of the consent screen under which they
     have passed the site's gate. The sums of boosted trees, and a study's answer that was stored before a restart, have
-    all lines of their kind of job. In any job, ``the number of rows in use`` marks the messages that may tell that
-    number without a mask."""
+    all lines of their kind of job. Each message may also tell ``the number of rows in use`` without a mask, except in
+    a project whose sites screen its analyses."""
     message_bytes: int | None = None
     """Size of the request's body."""
     digest: str | None = None

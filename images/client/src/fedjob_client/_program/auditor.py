@@ -134,10 +134,8 @@ def _outputs(about: Outgoing, loaded: Loaded, consents: Consents) -> list[str]:
     config = loaded.config
     if not about.sent_bytes and (about.refused or about.error):
         return []
-    has_figures = about.sent_bytes > 0 and about.task not in ("init", "reveal")
-    is_masked = bool(about.privacy and about.privacy.get("masked"))  # the count is then in an earlier status
-    may_tell_rows = about.task in ("join", "status") or (has_figures and not is_masked)
-    outputs = [ROW_COUNT] if may_tell_rows and not is_screened(config.project, config.privacy) else []
+    has_figures = about.sent_bytes > 0 and about.task != "reveal"
+    outputs = [] if is_screened(config.project, config.privacy) else [ROW_COUNT]  # most messages repeat it
     workload = policy_of(config)
     if not has_figures or not (about.task == "analyse" or about.purpose in workload.statistics):
         return outputs
