@@ -57,6 +57,7 @@ def check_script(
     if constants and Notice.BUFFERS_DIFFER not in notices:
         results["constants"] = constants
         job.end_script()  # there may be no memory for it beside the script of `differing_buffers`
+        job.discard_trainer()
     return results
 
 

@@ -56,11 +56,11 @@ class EvaluationWatch:
         self._loaded = self._sentinels(tensors)
         self._compared: set[int] = set()
         self._uses_model = False
-        self._stale: str | None = None
+        self._stale: set[str] = set()
         with self._hooked():
             yield
         if self._stale and not self._uses_model:
-            self._note(f"a {self._stale} that the script has copied before its loop")
+            self._note(f"a {min(self._stale)} that the script has copied before its loop")
 
     @contextmanager
     def _hooked(self) -> Iterator[None]:
@@ -99,7 +99,7 @@ class EvaluationWatch:
         if id(layer) not in self._compared:
             return
         name, loaded = self._loaded[id(layer)]
-        value = getattr(layer, name, None)
+        value: Any = getattr(layer, name, None)
         if not is_weight(value):
             return
         now = sample(value)
@@ -123,7 +123,7 @@ class EvaluationWatch:
             elif has_changed:
                 self._note(f"a {type(layer).__name__} outside the model whose weights the loop changes")
             else:
-                self._stale = type(layer).__name__
+                self._stale.add(type(layer).__name__)
 
     def _note(self, subject: str) -> None:
         self._noticed.setdefault(Notice.OTHER_WEIGHTS_EVALUATED, f"the evaluation calls {subject}")
