@@ -224,8 +224,8 @@ def _publish(workspace: Workspace, files: Mapping[Path, list[tuple[str, Path]]])
         if others and file.is_file():
             left_out.setdefault("several clients wrote it, and it is the first one's", []).append(target)
     notes = []
-    for reason, (first, *others) in left_out.items():
-        more = f" and {len(others)} more" if others else ""
+    for reason, (first, *further) in left_out.items():
+        more = f" and {len(further)} more" if further else ""
         folder = Path(workspace.run, KEPT_FOLDER)
         notes.append(f"{os.path.relpath(first, home)}{more}: {reason}; the files of each client are in {folder}")
     return notes
