@@ -3327,6 +3327,7 @@ spec:
                           - Comparison
                           - InputSurvey
                           - InputComparison
+                          - OutcomeComparison
                           - Screening
                           - Counts1
                           - Counts2
@@ -3349,7 +3350,7 @@ spec:
                       - clients
                       - seal
                       type: object
-                    maxItems: 17
+                    maxItems: 18
                     type: array
                     x-kubernetes-list-type: atomic
                   purpose:
@@ -3361,6 +3362,7 @@ spec:
                     - Comparison
                     - InputSurvey
                     - InputComparison
+                    - OutcomeComparison
                     - Screening
                     - Counts1
                     - Counts2

@@ -137,6 +137,24 @@ def test_progression_in_mgus2(tmp_path):
     assert_as_in_r(result, reference)
 
 
+def test_a_subgroup_without_the_competing_event(tmp_path):
+    table = competing_cohort(300, 0, sites=3)
+    table.loc[(table.age < 60) & (table.state == "death"), "state"] = "alive"
+    table.to_csv(tmp_path / "rows.csv", index=False)
+    code = """
+    library(cmprsk)
+    with(subset(read.csv("rows.csv"), age < 60), {
+      fit <- crr(left, state, model.matrix(~ arm)[, -1], failcode = "relapse", cencode = "alive", gtol = 1e-12)
+      curves <- cuminc(left, state, arm, cencode = "alive")
+      unname(c(fit$coef, sqrt(fit$var), timepoints(curves, 150)$est, curves$Tests[1, "stat"]))
+    })
+    """
+    (young,) = fitted(table, "arm", by="arm", times=[150], models={"young": {"subset": "age < 60"}}).models
+    relapse, _ = young.result.competing.causes
+    (effect,) = estimates(each.adjusted for each in young.result.regression.coefficients)
+    assert_close([*effect, *(each.estimate for each in relapse.stated), relapse.gray.statistic], run_r(code, tmp_path))
+
+
 def test_delayed_entry_has_the_incidence_and_the_clustered_hazards_of_r(tmp_path):
     table = competing_cohort(300)
     table.to_csv(tmp_path / "rows.csv", index=False)

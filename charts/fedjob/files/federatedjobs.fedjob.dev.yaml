@@ -2920,6 +2920,7 @@ spec:
                     - Comparison
                     - InputSurvey
                     - InputComparison
+                    - OutcomeComparison
                     - Screening
                     - Counts1
                     - Counts2
@@ -2974,7 +2975,7 @@ spec:
                     description: The other sealed statistics of this round. After a crash, they are repeated under the same
                       seals.
                     type: array
-                    maxItems: 17
+                    maxItems: 18
                     items:
                       description: A sealed sum of secure aggregation, whose total may have been read.
                       type: object
@@ -2989,6 +2990,7 @@ spec:
                           - Comparison
                           - InputSurvey
                           - InputComparison
+                          - OutcomeComparison
                           - Screening
                           - Counts1
                           - Counts2

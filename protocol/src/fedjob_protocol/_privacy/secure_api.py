@@ -55,6 +55,8 @@ class Purpose(StrEnum):
     """Rounded figures of a study's subset and computed terms."""
     INPUT_COMPARISON = "InputComparison"
     """Flags of the sites that differ from the totals of these figures."""
+    OUTCOME_COMPARISON = "OutcomeComparison"
+    """Rounded counts of a study's missing outcomes by arm, and flags for the comparison of sites."""
     SCREENING = "Screening"
     """In a project: the sites' limits, and their verdict on an analysis. It is never masked."""
     COUNTS_1 = "Counts1"

@@ -19,6 +19,7 @@ from fedjob_protocol._messages.screening_api import AskedCounts, ScreeningStep, 
 from fedjob_protocol._privacy.secure_api import Purpose, Ready
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._tables.clearance import Clearance
@@ -95,6 +96,9 @@ class StatisticSite(Protocol):
 
     def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
         """Describe the values that the job computes from the columns of its table."""
+
+    def outcome_counts(self, question: AskedOutcomes) -> OutcomeCounts:
+        """Count the rows of its table that lack an outcome, and flag the outcomes that it has."""
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Write the result of a check to the client's own log."""

@@ -40,7 +40,7 @@ class StudyPolicy(WorkloadPolicy):
 
     outputs = OUTPUTS
     explanation = "tables that describe the patients, regression models and survival curves"
-    statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON})
+    statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON, Purpose.OUTCOME_COMPARISON})
     extra_models = (ORDINAL, NEGATIVE_BINOMIAL, FINE_GRAY)
     strict_algorithms = (STUDY,)
 

@@ -1,4 +1,4 @@
-"""Add a study's two exchanges to the survey: they compare its subset, dates and computed terms between the sites.
+"""Add a study's exchanges to the survey: they compare its subset, dates, computed terms and outcomes between sites.
 
 The *survey* compares the sites' columns before round 1, and a *statistic* is one such exchange outside the rounds.
 Operator and clients both load this part when they start.
@@ -12,6 +12,7 @@ from typing_extensions import override
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.workload import WorkloadStatistics
+from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.inputs.statistics import InputComparison, InputSurvey
 
 
@@ -20,11 +21,12 @@ class StudyStatisticsPart(WorkloadStatistics):
 
     @override
     def statistics(self) -> Sequence[Statistic[Any, Any]]:
-        return [InputSurvey(), InputComparison()]
+        return [InputSurvey(), InputComparison(), OutcomeComparison()]
 
     @override
     def checks_of_job(self, parameters: Mapping[str, Any], site_names: Mapping[int, str]) -> Sequence[SurveyCheck[Any]]:
-        return [InputSurvey(study=StudyParameters.model_validate(parameters), site_names=site_names)]
+        study = StudyParameters.model_validate(parameters)
+        return [InputSurvey(study=study, site_names=site_names), OutcomeComparison(study=study, site_names=site_names)]
 
 
 STATISTICS: Final = StudyStatisticsPart()

@@ -15,6 +15,7 @@ from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
 from fedjob_operator._core.state.workload import WorkloadStatus
+from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import RAISED, Reason
 from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
@@ -58,6 +59,10 @@ class StudyStatus(WorkloadStatus):
                 return Reason.DATA_ERROR, _site_message(job, failure)
             if failure.reason == Reason.REFUSED_BY_SITE:
                 return Reason.REFUSED_BY_SITE, _site_message(job, failure)
+            if failure.reason == Reason.UPDATE_REFUSED and failure.message.startswith(ErrorCode.WRONG_NAMES):
+                problem = f"{_name_of(job, failure.client)}: its release of fedjob sends other sums for this study"
+                remedy = "upgrade it, or for a Poisson model set robust"
+                return Reason.PROTOCOL_MISMATCH, f"{problem}; {remedy} ({failure.message})"[:MAX_MESSAGE]
         return None
 
 

@@ -31,6 +31,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.findings import plain_findings
+from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
@@ -65,14 +66,17 @@ class StudyTrainerPart(WorkloadTrainer):
     def compare_sites(
         self, sources: Mapping[str, TableSource], survey: TableSurvey, preparation: Preparation
     ) -> TableSurvey:
-        """Add the findings about the subset, dates and computed terms."""
+        """Add the findings about the subset, dates, computed terms and outcomes."""
         first_source = next(iter(sources.values()))
         study = _study_table(first_source.site).study
-        question = InputSurvey(study=study).question_after(survey, preparation)
-        if question is None:  # there is nothing to compare
-            return survey
-        outlines = {name: source.site.outline(question.inputs, source.limits) for name, source in sources.items()}
-        return with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
+        if question := InputSurvey(study=study).question_after(survey, preparation):
+            outlines = {name: source.site.outline(question.inputs, source.limits) for name, source in sources.items()}
+            survey = with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
+        comparison = OutcomeComparison(study=study)
+        if asked := comparison.question_after(survey, preparation):
+            counts = {name: source.site.outcome_counts(asked, source.limits) for name, source in sources.items()}
+            survey = with_findings(survey, comparison.purpose, comparison.plain_findings(asked, counts))
+        return survey
 
     @override
     def rehearse(

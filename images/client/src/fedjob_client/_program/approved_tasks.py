@@ -99,7 +99,7 @@ def _statistic_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     elif task.purpose is Purpose.EVALUATION and analysis.evaluates:
         approved = EvaluationSettings(batch_size=analysis.training.batch_size)
         yield from setting_problems(approved, task.question, "evaluation.")
-    elif task.purpose in (Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON):
+    elif task.purpose in (Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON, Purpose.OUTCOME_COMPARISON):
         if task.purpose not in policy_of(analysis.config).statistics:
             yield "the analysis has no formula whose inputs could be compared"
     else:

@@ -42,6 +42,7 @@ from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._policy.output import OutputGate
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._tables.summary import Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
@@ -179,6 +180,10 @@ class SiteTable:
     def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:  # noqa: ARG002 - it refuses
         """Describe the values that the job computes from the columns. A plain table has none, and refuses."""
         raise RefusedError("only a study with a formula has inputs to compare")
+
+    def outcome_counts(self, question: AskedOutcomes, limits: Disclosure) -> OutcomeCounts:  # noqa: ARG002 - it refuses
+        """Count the rows that lack an outcome. A plain table refuses."""
+        raise RefusedError("only a study with a formula has outcomes to compare")
 
     def _checked_settings(self, settings: TableParameters) -> TableParameters:
         """Return the settings that apply; raise `SettingsError` if they do not fit the job."""

@@ -25,6 +25,7 @@ from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._statistics.interface import Inquiry, Screener, Statistic
 from fedjob_protocol._steps.api import StepTask
@@ -90,6 +91,11 @@ class AnsweringSite:
         """Describe the values that the job computes from the table's columns."""
         table = self._table()
         return table.site.outline(inputs, table.limits)
+
+    def outcome_counts(self, question: AskedOutcomes) -> OutcomeCounts:
+        """Count the rows that lack an outcome, and flag the outcomes that the table has."""
+        table = self._table()
+        return table.site.outcome_counts(question, table.limits)
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Log the result of a check."""

@@ -36,6 +36,16 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
             lines=lines_of(sent.input_codes, sent.input_quartiles, sent.input_flags),
         ),
         Output(
+            name="[a study's outcomes](../studies/survey.md#missing-outcomes)",
+            content=(
+                "For each arm, the client sends the number of patients in the subset, and of those without an "
+                "outcome. It also sends flags for many missing outcomes, and for whether the event, the competing "
+                "event and censoring are frequent or absent. In a project it sends only flags, for the whole cohort."
+            ),
+            limits="Each count is rounded down to a multiple of `minCell`, and the flags follow from such counts.",
+            lines=lines_of(sent.outcome_comparison),
+        ),
+        Output(
             name="round 1",
             content=(
                 "The client sends the numbers of rows that are offered, in the subset, complete, and in each "
@@ -66,10 +76,12 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "The client sends sums and squares of the model's columns, and the log-likelihood, the score and "
                 "the information matrix of the formula and of its smaller models. For robust standard errors, it "
                 "sends the products of the scores and the number of clusters. For a random intercept, it sends "
-                "your likelihood and its derivatives."
+                "your likelihood and its derivatives. For a Poisson model, it sends Pearson's statistic."
             ),
             limits="`strict`, `maxParameterRatio`",
-            lines=lines_of(sent.before_fit, sent.own_start, sent.fit, sent.robust_errors, sent.random_intercept),
+            lines=lines_of(
+                sent.before_fit, sent.own_start, sent.fit, sent.pearson, sent.robust_errors, sent.random_intercept
+            ),
         ),
         Output(
             name="every Cox model",

@@ -59,6 +59,14 @@ def input_flags(facts: StudyAtSite) -> Iterator[str]:
         yield "whether several codes of the event's column count as censored"
 
 
+@sum_kind(Need.NOTHING, Listed.WHOLE_COHORT)
+def outcome_comparison(facts: StudyAtSite) -> Iterator[str]:
+    """Word the counts and flags by which missing outcomes are compared between arms, and events between sites."""
+    if not facts.is_screened:
+        yield "to compare the arms: the patients of each, and those without an outcome, rounded down to minCell"
+    yield "whether many outcomes are missing, also in one arm, and whether each kind of event is frequent or absent"
+
+
 @sum_kind(Need.NOTHING, Listed.OPTIONAL)
 def counts(_: StudyAtSite) -> Iterator[str]:
     """Word the counts of round 1."""
@@ -116,6 +124,13 @@ def robust_errors(facts: StudyAtSite) -> Iterator[str]:
     study = facts.settings
     if study.robust or facts.selection.formula.cluster or study.propensity or study.model == FINE_GRAY:
         yield "for robust errors: a further sum for each pair, but no cluster's name"
+
+
+@sum_kind(Need.NOTHING, Listed.FITTED)
+def pearson(facts: StudyAtSite) -> Iterator[str]:
+    """Word the test of a Poisson model's variance."""
+    if facts.settings.model == "poisson" and not robust_errors.lines(facts):
+        yield "for overdispersion: Pearson's statistic over all rows, rounded to a whole number"
 
 
 @sum_kind(Need.NOTHING, Listed.BY_SITE)

@@ -5,6 +5,9 @@ from those of all sites. The codes 0 and 1 give a logistic model, and other numb
 second is the event. The codes 1 and 2 are refused unless the parameter ``positive`` names the event, except in
 ``Surv()``, where R takes the 2.
 
+A subgroup may lack some values. Its codes 1 and 1 could be two deaths or two survivors, and its counts 0 and 1 look
+like yes and no. So the decision also takes the values that the other models of the *plan* have found.
+
 The *selection* has the study's formula and parameters, and a *frame* has a site's analysed rows. A *key* is a
 normalised spelling, in which yes and no are 1 and 0.
 """
@@ -17,12 +20,12 @@ import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.derived import visible_columns
-from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound
+from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL, ORDINAL
+from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL, ORDINAL, StudySettings
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES
@@ -30,6 +33,25 @@ from fedjob_workloads._studies.design.model_frame import Frame
 
 OUTCOME_CODES: Final = ("0", "1", "2", "other", "negative", "fraction")
 """Flags for the numbers of an outcome. A site raises the first three only if it has no other number."""
+_SMALL_CODES: Final = frozenset(OUTCOME_CODES[:3])
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlanOutcome:
+    """An outcome in all models of a plan that have it."""
+
+    values: frozenset[str] = frozenset()
+    """The keys of its levels and codes, with ``other`` for further numbers."""
+    is_worded: bool = False
+    """True if a site's file has yes and no in place of 1 and 0."""
+    has_whole_file: bool = False
+    """True if one of these models has no subset."""
+    is_logistic: bool = False
+    """True for a further model, if the main one has taken the outcome for yes and no."""
+    earlier: StudySettings | None = None
+    """The first further model with this outcome, for the later ones, unless the main model has it too."""
+    is_beside_counts: bool = False
+    """True if the main model is one of counts, with another outcome."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,62 +132,111 @@ def pooled_codes(flags: Floats, rows: float, powers: Floats) -> Floats:
     return np.array([*has_code, has_other, *further], dtype=float)
 
 
-def outcome_of(selection: Selection, levels: Levels | None, codes: Collection[str]) -> Outcome:
+def values_of(levels: Levels | None, codes: Collection[str]) -> frozenset[str]:
+    """Return one model's part of `PlanOutcome.values`."""
+    if levels is not None:
+        return frozenset(map(value_key, levels))
+    return frozenset(codes) - {"negative", "fraction"}
+
+
+def selects_by_outcome(selection: Selection) -> bool:
+    """Return whether the subset reads the outcome, as ``grade < 2`` does to leave two of three codes."""
+    subset = selection.parameters.subset
+    return subset is not None and not subset.columns.isdisjoint(selection.formula.outcome.columns)
+
+
+def outcome_of(selection: Selection, levels: Levels | None, codes: Collection[str], plan: PlanOutcome) -> Outcome:
     """Choose model and events as R does, or raise `FormulaError` where R would silently join or order values."""
     variable = selection.formula.outcome
     model = COX if selection.formula.time else selection.parameters.model
     if model == ORDINAL:
         return _ordinal(variable, levels)
-    if model == NEGATIVE_BINOMIAL and (levels is not None or "fraction" in codes or set(codes) == {"0", "1"}):
+    own = values_of(levels, codes)
+    has_chosen_values = len(own) > 1 and selects_by_outcome(selection)
+    values = own if has_chosen_values else own | plan.values
+    if model == NEGATIVE_BINOMIAL and (levels is not None or "fraction" in codes or values == {NO, YES}):
         problem = f"the model negbin needs counts, but the outcome {variable.text} has fractions or categories"
         raise FormulaError(f"{problem}; use the model poisson, and set robust")
+    if levels is None and model == COX and own in ({"1"}, {"2"}, {"1", "2"}):
+        levels = tuple(sorted(own))
     if levels is not None:
-        return Outcome(variable, model or "logistic", levels, _events(selection, levels))
-    is_binary = set(codes) == {"0", "1"}
-    is_survival_status = model == COX and set(codes) in ({"1"}, {"2"}, {"1", "2"})
-    if is_binary or is_survival_status:
-        return Outcome(variable, model or "logistic", levels=tuple(sorted(codes)), events=(max(codes),))
-    _check_numeric(variable, model, codes)
+        return Outcome(variable, model or "logistic", levels, _events(selection, levels, values, plan))
+    may_be_counts = model in (None, NEGATIVE_BINOMIAL) and values != own and not plan.is_logistic
+    if own == {NO, YES} and not may_be_counts:
+        return Outcome(variable, model or "logistic", levels=(NO, YES), events=(YES,))
+    if len(own) == 1 and "other" not in own:
+        problem = f"the outcome {variable.text} has one value in all rows, so there is nothing to estimate"
+        raise FormulaError(f"{problem}; check the subset")
+    if model is None and plan.is_logistic:
+        problem = f"the outcome {variable.text} has other numbers here than the 0 and 1 of the logistic main model"
+        raise FormulaError(f"{problem}; correct them, or name the model")
+    _check_numeric(variable, model, values, is_negative="negative" in codes)
     return Outcome(variable, model or "linear")
 
 
-def _check_numeric(variable: Node, model: str | None, codes: Collection[str]) -> None:
+def _check_numeric(variable: Node, model: str | None, values: frozenset[str], *, is_negative: bool) -> None:
     """Refuse an outcome whose numbers cannot be taken as measurements or counts."""
     name = f"the outcome {variable.text}"
     traits = model_traits(family_name(model))
-    has_only_codes = "other" not in codes
-    if has_only_codes and len(codes) == 1:
-        raise FormulaError(f"{name} has one value in all rows, so there is nothing to estimate; check the subset")
+    has_only_codes = values <= _SMALL_CODES
     needs_events = model == COX or traits.is_binary
     is_ambiguous = model is None and has_only_codes
     if needs_events or is_ambiguous:
-        numbers = f"the codes {', '.join(sorted(codes))}" if has_only_codes else "other numbers than 0 and 1"
+        numbers = f"the codes {', '.join(sorted(values))}" if has_only_codes else "other numbers than 0 and 1"
         remedy = "list those that count as the event in positive"
         if not model:
             remedy += ", or name the model"
         raise FormulaError(f"{name} has {numbers}; {remedy}")
-    if traits.minimum == 0 and "negative" in codes:
+    if traits.minimum == 0 and is_negative:
         raise FormulaError(f"{name} is negative in some rows, which the model {model} does not allow; correct them")
 
 
-def _events(selection: Selection, levels: Levels) -> Levels:
-    """Return the levels that count as the event: those in ``positive``, or else the conventional one."""
+def listed_keys(selection: Selection, setting: str, levels: Levels, plan: PlanOutcome) -> list[str]:
+    """Return the keys of the values in ``positive`` or ``competing``; raise `FormulaError` if no model has one."""
+    own = {value_key(level) for level in levels}
+    keys = []
+    for value in getattr(selection.parameters, setting):
+        key = key_among(value_key(value), own)
+        if key not in own:
+            key = key_among(key, plan.values)
+        if key not in own | plan.values:
+            problem = f"the outcome {selection.formula.outcome.text} has the values {shortened(levels, 8)}"
+            remedy = "correct it" if plan.has_whole_file else "correct it, or remove it if the subset has no such row"
+            raise FormulaError(f"{problem}, but {setting} lists {value!r}; {remedy}")
+        keys.append(key)
+    return keys
+
+
+def has_single_code(selection: Selection, values: frozenset[str], plan: PlanOutcome) -> bool:
+    """Return whether the status in ``Surv()`` is always 1, which is the event beside 0, but censored beside 2."""
+    formula = selection.formula
+    is_stated = bool(selection.parameters.positive) or plan.is_worded or is_logical(formula.outcome)
+    return formula.time is not None and values == {"1"} and not is_stated
+
+
+def _events(selection: Selection, levels: Levels, values: frozenset[str], plan: PlanOutcome) -> Levels:
+    """Return the levels that count as the event: those in ``positive``, or else the conventional one of ``values``."""
     by_key = {value_key(level): level for level in levels}
     is_survival = selection.formula.time is not None
-    problem = f"the outcome {selection.formula.outcome.text} has the values {shortened(levels, 8)}"
+    name = selection.formula.outcome.text
+    problem = f"the outcome {name} has the values {shortened(levels, 8)}"
+    if has_single_code(selection, values, plan) and not plan.has_whole_file:
+        problem = f"{name} is 1 in every row of the subset, so either every row or no row has the event"
+        raise FormulaError(f"{problem}; if 1 is the event, write {name} == 1 in Surv(), or name it in positive")
     if selection.parameters.positive:
-        positive = [key_among(value_key(value), by_key) for value in selection.parameters.positive]
-        if unknown := [key for key in positive if key not in by_key]:
-            raise FormulaError(f"{problem}, but positive lists {unknown[0]!r}; correct it")
-    elif is_survival and by_key.keys() <= {NO, YES}:
+        positive = listed_keys(selection, "positive", levels, plan)
+    elif is_survival and (values <= {NO, YES} or by_key.keys() == {NO, YES}):
         positive = [YES]
-    elif is_survival and len(levels) == 2 and by_key.keys() == {"1", "2"}:
+    elif is_survival and values <= {"1", "2"}:
         positive = ["2"]
-    elif not is_survival and len(levels) <= 2:
+    elif is_survival:
+        others = "" if values == by_key.keys() else ", and further ones in other models"
+        raise FormulaError(f"{problem}{others}; list those that count as the event in positive")
+    elif len(levels) <= 2:
         positive = list(by_key)[1:]  # the second level, if there is one
     else:
-        alternatives = "" if is_survival else ", leave some out with a subset, or use the model ordinal"
-        raise FormulaError(f"{problem}; list those that count as the event in positive{alternatives}")
+        alternatives = "leave some out with a subset, or use the model ordinal"
+        raise FormulaError(f"{problem}; list those that count as the event in positive, {alternatives}")
 
     events = tuple(level for key, level in by_key.items() if key in positive)
     if not events:

@@ -37,7 +37,7 @@ from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.consent.rules import withholds_curves
-from fedjob_workloads._studies.design.outcome import outcome_of
+from fedjob_workloads._studies.design.outcome import PlanOutcome, outcome_of
 from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys
 from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
@@ -101,7 +101,7 @@ def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> l
     levels = tuple(values) if is_factor else None
     # Among numbers, only 0, 1 and 2 can code an event.
     codes = list(values) if set(values) <= {"0", "1", "2"} else ["other"]
-    outcome = outcome_of(selection, levels, codes)
+    outcome = outcome_of(selection, levels, codes, PlanOutcome(has_whole_file=True))
     events = shortened([values[level] for level in outcome.events], 8)
     if not events:
         return []

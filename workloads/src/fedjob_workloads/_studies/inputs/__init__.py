@@ -5,5 +5,6 @@ hashes of common values, and flags for placeholders. A *flag* also marks a way i
 and a *finding* is the warning that follows from it.
 
 Start with `statistics`, the two exchanges. `totals` adds outlines up, `flags` compares them, and `findings` words the
-result. The operator runs this code too, so it may import only the protocol and pure modules of the workload.
+result. `outcomes` is a further exchange, about missing outcomes, with its rules in `outcome_rules`. The operator runs
+this code too, so it may import only the protocol and pure modules of the workload.
 """

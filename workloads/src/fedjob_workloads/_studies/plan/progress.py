@@ -28,12 +28,15 @@ from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.factors import factors_of_others
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.design.outcome import PlanOutcome
+from fedjob_workloads._studies.plan.outcomes import plan_outcomes
 from fedjob_workloads._studies.rounds import roll_call
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun, OpenTask
 from fedjob_workloads._studies.rounds.roll_call import ROLL_CALL
 from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
+from fedjob_workloads._studies.rounds.view import CENSUS, View
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.order import SECTIONS
 from fedjob_workloads._studies.sections.table_one import TableOneSection
@@ -113,6 +116,17 @@ class Progress:
 
     def run_of(self, model: str) -> ModelRun:
         """Return one model with its own memories."""
+        return self._run_of(model, self._outcomes.get(model))
+
+    @cached_property
+    def _outcomes(self) -> Mapping[str, PlanOutcome]:
+        """The outcome of each of a plan's models that has taken its census, as all of them have found it."""
+        runs = {model: self._run_of(model, None) for model in self.selections if self._is_plan}
+        return plan_outcomes(
+            {model: View(run.census, run.memories) for model, run in runs.items() if CENSUS in run.memories}
+        )
+
+    def _run_of(self, model: str, outcome: PlanOutcome | None) -> ModelRun:
         own_prefix = self._prefix(model)
         memories = {}
         for name, memory in self._memories.items():
@@ -125,6 +139,7 @@ class Progress:
             self._preparation_of(model),
             client_slots=int(self._memories.get(ROLL_CALL, {}).get("slots", 0)),
             factors_of_others=self._factors_of_others[model],
+            plan_outcome=outcome,
         )
         return ModelRun(census, memories, SECTIONS)
 

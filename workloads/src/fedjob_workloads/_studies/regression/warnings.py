@@ -17,7 +17,9 @@ from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
 from fedjob_protocol._schemas.study_settings import COX
-from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, changes_much
+from fedjob_protocol.strategies._diagnostics import SEPARATED, changes_much
+from fedjob_workloads._studies.regression.dispersion import PEARSON, is_too_large
+from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.rounds.view import View
 
 FEW_CLUSTERS: Final = 30
@@ -26,8 +28,8 @@ PERFECT: Final = 1e-20
 """The share of the null deviance below which the residuals are only rounding."""
 
 
-def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
-    """Yield the warnings about missing estimates, confounding by site, and intervals that do not hold."""
+def regression_warnings(view: View, regression: Regression, main: Memory) -> Iterator[str]:
+    """Yield the warnings about missing estimates, confounding by site and invalid intervals; ``main`` is the fit."""
     yield from _missing_estimates(regression)
     yield from _separation(view, regression)
     deviance = regression.deviance
@@ -41,7 +43,7 @@ def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
     is_model_of_counts = model_traits(view.outcome.model).minimum == 0
     has_robust_errors = regression.errors != "Model"
     if is_model_of_counts and not has_robust_errors:
-        yield from _dispersion(view, regression)
+        yield from _dispersion(view, regression, main)
 
 
 def _missing_estimates(regression: Regression) -> Iterator[str]:
@@ -53,12 +55,11 @@ def _missing_estimates(regression: Regression) -> Iterator[str]:
         yield f"there is no estimate of {shortened(names, 6)}: {reason}"
 
 
-def _dispersion(view: View, regression: Regression) -> Iterator[str]:
+def _dispersion(view: View, regression: Regression, main: Memory) -> Iterator[str]:
     """Warn if the outcome does not have the variance of a Poisson count."""
     residual_degrees = view.rows - regression.parameters
     is_binary = bool(view.outcome.events)
-    # The deviance of Poisson counts is about their degrees of freedom. Adding 10 allows for chance in small studies.
-    is_overdispersed = (regression.deviance or 0) > OVERDISPERSED * (residual_degrees + 10)
+    is_overdispersed = PEARSON in main or is_too_large(regression.deviance or 0, residual_degrees)
     if is_binary and not view.formula.offsets:
         yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
     elif "fraction" in view.codes:

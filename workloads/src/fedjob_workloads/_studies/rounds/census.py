@@ -39,7 +39,13 @@ from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, outcome_codes, pooled_code_sums, pooled_codes
+from fedjob_workloads._studies.design.outcome import (
+    OUTCOME_CODES,
+    PlanOutcome,
+    outcome_codes,
+    pooled_code_sums,
+    pooled_codes,
+)
 from fedjob_workloads._studies.rounds.task import Memory
 
 _BLINDED: Final = -1
@@ -57,11 +63,14 @@ class Census:
         *,
         client_slots: int = 0,
         factors_of_others: frozenset[str] = frozenset(),
+        plan_outcome: PlanOutcome | None = None,
     ) -> None:
         self._client_slots = client_slots
         """The number of clients in a plan, where an answer's weight counts the rows of all models; otherwise 0."""
         self._factors_of_others = factors_of_others
         """The columns that have levels in the survey, even if they have numbers, for the sake of other models."""
+        self.plan_outcome = plan_outcome
+        """In a plan, once all its models have taken their census: what they have found about this one's outcome."""
         self.selection = selection
         self.clearance = preparation.design.clearance
         self._surveyed = {feature.key: feature.levels for feature in preparation.features}

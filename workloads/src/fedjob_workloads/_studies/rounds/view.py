@@ -18,8 +18,9 @@ from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._schemas.study_result import site_level
 from fedjob_protocol._schemas.study_settings import COX, ORDINAL
+from fedjob_workloads._studies.design.guesses import check_guessed_model
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
-from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, outcome_of
+from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, PlanOutcome, outcome_of, values_of
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -92,13 +93,26 @@ class View:
     @cached_property
     def outcome(self) -> Outcome:
         """The model, and the coding of its outcome."""
+        outcome = outcome_of(self.selection, self._outcome_levels, self.codes, self.plan_outcome)
+        if not self.clearance:  # a project does not tell whether these numbers are whole, and only warns
+            check_guessed_model(self.selection, outcome, self.codes)
+        return outcome
+
+    @cached_property
+    def plan_outcome(self) -> PlanOutcome:
+        """The outcome in all models of the plan, or in the only one."""
+        return self.census.plan_outcome or PlanOutcome(
+            values=values_of(self._outcome_levels, self.codes),
+            is_worded=self.formula.outcome.key in self.worded,
+            has_whole_file=self.parameters.subset is None,
+        )
+
+    @property
+    def _outcome_levels(self) -> Levels | None:
         variable = self.formula.outcome
         # An outcome of numbers has levels too if the study is ordinal, or names the values that are the event.
         is_coded = self.selection.has_coded_outcome and variable.key in self.level_rows
-        levels = None
-        if is_coded or variable.key in self.factors:
-            levels = self.levels(variable)
-        return outcome_of(self.selection, levels, self.codes)
+        return self.levels(variable) if is_coded or variable.key in self.factors else None
 
     @cached_property
     def standardisation(self) -> Standardisation:

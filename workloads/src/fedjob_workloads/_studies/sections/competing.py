@@ -53,6 +53,11 @@ class _Cause(NamedTuple):
     fit: str
     """The name of the task that fits its hazards."""
 
+    @property
+    def occurs(self) -> bool:
+        """False in a subgroup without the competing event."""
+        return self.outcome.events[0] in self.outcome.levels
+
 
 class _CompetingFit(CoxFit):
     @override
@@ -99,6 +104,8 @@ class CompetingSection(Section):
         formula = self.view.formula
         if not self._causes:
             return
+        if not all(cause.occurs for cause in self._causes):
+            yield "no analysed row has the competing event, so its cumulative incidence is 0"
         if self.view.parameters.model == FINE_GRAY and formula.terms:
             yield "proportional subdistribution hazards are assumed, and not tested"
         if self._table is None:
@@ -154,7 +161,7 @@ class CompetingSection(Section):
         """Return the cause-specific fit, once it can begin and if an upload can hold its sums."""
         view = self.view
         model = CoxModel(view)
-        if not model.is_ready or not view.formula.terms:
+        if not model.is_ready or not view.formula.terms or not cause.occurs:
             return None
         is_robust = view.parameters.robust or view.formula.cluster is not None
         if cause.code == EVENT:
@@ -176,8 +183,9 @@ class CompetingSection(Section):
     def _hazards(self, cause: _Cause) -> Iterator[HazardEffect]:
         fit = self._fit(cause)
         estimates = fit.estimates(self.view.memory(cause.fit)) if fit else None
+        obstacle = TOO_MANY_EXITS if cause.occurs else "no row has this event"
         for position, column in enumerate(self.view.design.columns):
-            effect = estimates.effect(position) if estimates else Effect(reason=TOO_MANY_EXITS)
+            effect = estimates.effect(position) if estimates else Effect(reason=obstacle)
             yield HazardEffect(parts=column.parts, effect=effect)
 
     def _incidence(self, cause: _Cause) -> dict[str, Any]:

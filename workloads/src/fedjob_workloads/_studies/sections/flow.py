@@ -2,7 +2,7 @@
 
 Of the rows that the sites *offer*, those in the subset are *eligible*, and the complete ones of these are *analysed*.
 All figures come from the *census* in round 1, as ``view.counts``, so this section asks for no further sums. It ends the
-study if no row is left, and warns of excluded rows, misspelt words and a doubtful choice of the event.
+study if no row is left, and warns of excluded rows, misspelt words and a doubtful model or event.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,9 +16,13 @@ from fedjob_protocol._formula.sites import names_sites
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas import withheld
+from fedjob_protocol._schemas.study_outcomes import MANY_GAPS
 from fedjob_protocol._schemas.study_result import Flow, site_level
 from fedjob_protocol._survey.events import event_warnings
+from fedjob_protocol._survey.rules import has_many_gaps
 from fedjob_protocol._survey.warnings import SOME_SITE
+from fedjob_protocol._tables.summary import MIN_CELL
+from fedjob_workloads._studies.design.guesses import guess_warnings
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.census import withheld_gaps, withholds_eligible
 from fedjob_workloads._studies.rounds.task import Task
@@ -73,12 +77,15 @@ class FlowSection(Section):
         flow = self.flow
         yield from self._unknown_words()
         yield from self._event_warnings()
+        yield from guess_warnings(view.selection, view.outcome, view.codes, view.plan_outcome)
         yield from survival_warnings(view)
         if not self._selects_sites:
             yield from self._empty_sites("check the codes, units and missing values there")
         if view.counts["partial"]:
             yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
-        if flow.analysed < MIN_COMPLETE_SHARE * flow.eligible and not flow.joins_exclusions:
+        if missing_outcomes := self._missing_outcomes():
+            yield missing_outcomes
+        elif flow.analysed < MIN_COMPLETE_SHARE * flow.eligible and not flow.joins_exclusions:
             above_all = "" if flow.uncounted else f", above all in {self._most_missing}"
             yield f"most rows are left out because of missing values{above_all}; the rest may not be typical"
         yield from self._unexpected_exclusions()
@@ -104,6 +111,26 @@ class FlowSection(Section):
         if view.site_count < len(view.counts["clients"]):
             names = SOME_SITE if view.clearance else shortened(without_rows, 5)
             yield f"{names}: no complete row is in the subset; {comment}"
+
+    def _missing_outcomes(self) -> str | None:
+        """Return the warning of many rows without an outcome. Those that have a time may be the censored ones."""
+        view = self.view
+        formula = view.formula
+        missing_counts, undefined_counts = view.counts["gaps"]
+        keys = (node.key for node in view.selection.required)
+        gaps = dict(zip(keys, missing_counts - undefined_counts, strict=True))
+        eligible = self.flow.eligible
+        if formula.time and formula.time not in withheld_gaps(view.selection, view.clearance):
+            only_without_event = gaps.get(formula.outcome.key, 0) - gaps.get(formula.time.key, 0)
+            if has_many_gaps(only_without_event, eligible):
+                problem = f"{formula.outcome.text} is missing in many rows that have a time"
+                remedy = "if an empty cell means no event, fill in a value such as censored"
+                return f"{problem}; these rows are left out, as in R, and do not count as censored; {remedy}"
+        for node in filter(None, (formula.outcome, formula.time)):
+            if gaps.get(node.key, 0) > max(2 * MIN_CELL, MANY_GAPS * eligible):
+                problem = f"{node.text} is missing in more than {MANY_GAPS:.0%} of the rows"
+                return f"{problem}, which are left out; the rest may not be typical"
+        return None
 
     def _unexpected_exclusions(self) -> Iterator[str]:
         """Warn of rows that are left out although the model's columns have values in them."""

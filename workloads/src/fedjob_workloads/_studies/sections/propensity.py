@@ -28,6 +28,7 @@ from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.propensity.balance import BALANCE, IMBALANCED, Balance
 from fedjob_workloads._studies.propensity.log_odds import FAR_APART, VARIANCE, log_odds
 from fedjob_workloads._studies.propensity.overlap import NO_HISTOGRAM, OVERLAP, Overlap
+from fedjob_workloads._studies.propensity.subgroups import subgroup_warnings
 from fedjob_workloads._studies.propensity.treatment import TREATMENT
 from fedjob_workloads._studies.propensity.weights import PropensityWeights, weights_of
 from fedjob_workloads._studies.rounds.task import Task
@@ -109,6 +110,7 @@ class PropensitySection(Section):
         if self.view.formula.time and by and by.columns != treatment.formula.outcome.columns:
             problem = f"the weights balance the arms of {treatment.name}, so curves by {by.text} remain confounded"
             yield f"{problem}; set by to the treatment"
+        yield from subgroup_warnings(self.view.formula, treatment.formula)
         yield from self._size_warnings()
 
     @override

@@ -81,7 +81,10 @@ class RegressionSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self.model.is_ready:
             return {DESIGN: self.view.standardisation, **self.model.preparations()}
-        return {name: estimator for name, (_, estimator) in self._fits.items()}
+        tasks: dict[str, Task] = {name: estimator for name, (_, estimator) in self._fits.items()}
+        if not self.is_robust:
+            tasks[MAIN] = self.model.checked(self._fits[MAIN].estimator)
+        return tasks
 
     @override
     def results(self) -> Mapping[str, Any]:
@@ -89,7 +92,7 @@ class RegressionSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        yield from regression_warnings(self.view, self.regression)
+        yield from regression_warnings(self.view, self.regression, self.view.memory(MAIN))
         yield from self.model.warnings(self._estimates[MAIN])
 
     @override

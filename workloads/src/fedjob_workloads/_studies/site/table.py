@@ -46,6 +46,7 @@ from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_inputs import StudyInput
+from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
 from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import MAIN, in_model
@@ -53,6 +54,7 @@ from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import refused_in
 from fedjob_workloads._studies.design.evaluation import site_column
 from fedjob_workloads._studies.design.factors import factors_by_model, factors_of_others
@@ -62,6 +64,7 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.declaration import figures_of
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.site.data_use import StudyDataUse
+from fedjob_workloads._studies.site.outcome_counts import outcome_counts
 from fedjob_workloads._studies.site.outline import site_outline
 from fedjob_workloads._studies.site.surveyed_rows import (
     blinded_columns,
@@ -195,6 +198,11 @@ class StudyTable(SiteTable):
         outline = site_outline(self.frames, inputs, limits, is_partition=self.config.partition is not None)
         self.gate.admit_figures(self.frame, figures_of(outline))
         return outline
+
+    @override
+    def outcome_counts(self, question: AskedOutcomes, limits: Disclosure) -> OutcomeCounts:
+        self.gate.admit_figures(self.frame, [("outcomes", sent.outcome_comparison)])
+        return outcome_counts(self.frames, question, limits.min_cell, is_partition=self.config.partition is not None)
 
     @override
     def _checked_settings(self, settings: TableParameters) -> TableParameters:

@@ -10,11 +10,10 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._tables.keys import key_among, value_key
+from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.design.outcome import Outcome
+from fedjob_workloads._studies.design.outcome import Outcome, listed_keys
 from fedjob_workloads._studies.rounds.view import View
 
 CENSORED: Final = 0
@@ -24,19 +23,17 @@ CAUSES: Final = 3
 
 
 def competing_outcome(view: View) -> Outcome:
-    """Return the outcome whose event is the competing one; raise `FormulaError` for a value that no row has."""
+    """Return the outcome whose event is the competing one; raise `FormulaError` for a value that no model has.
+
+    In a subgroup without that event, its `Outcome.events` are none of its levels.
+    """
     outcome = view.outcome
-    by_key = {value_key(level): level for level in outcome.levels}
-    listed = set()
-    for value in view.parameters.competing:
-        level = by_key.get(key_among(value_key(value), by_key))
-        if level is None:
-            problem = f"the outcome {outcome.variable.text} has the values {shortened(outcome.levels, 8)}"
-            raise FormulaError(f"{problem}, but competing lists {value!r}; correct it")
-        if level in outcome.events:  # in two spellings, such as Y and yes
+    keys = listed_keys(view.selection, "competing", outcome.levels, view.plan_outcome)
+    for key, value in zip(keys, view.parameters.competing, strict=True):
+        if key in map(value_key, outcome.events):  # in two spellings, such as Y and yes
             raise FormulaError(f"positive and competing both list {value!r}; remove it from one of them")
-        listed.add(level)
-    return replace(outcome, events=tuple(level for level in outcome.levels if level in listed))
+    occurring = tuple(level for level in outcome.levels if value_key(level) in keys)
+    return replace(outcome, events=occurring or tuple(dict.fromkeys(keys)))
 
 
 def causes_of(view: View, frame: Frame) -> Any:

@@ -1,0 +1,133 @@
+"""Count a site's missing outcomes by arm, and flag its causes, for `fedjob_workloads._studies.inputs.outcomes`.
+
+A *gap* is a missing outcome, and a *cause* the event, the competing event, or neither. A model's *frame* has the rows
+that the file *offers*, of which those in the subset are compared. Every count is of patients, and is rounded down to a
+multiple of ``minCell``, so a small group looks like none. The flags follow from such counts alone.
+
+In a project, only flags leave. They are about unchanged columns in the whole cohort, so no subset or threshold moves
+them.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+from fedjob_protocol._formula.functions import is_logical, source_column
+from fedjob_protocol._numerics.patients import count_patients
+from fedjob_protocol._schemas.study_outcomes import Arm, AskedOutcome, AskedOutcomes, OutcomeCounts
+from fedjob_protocol._schemas.study_plan import MAIN
+from fedjob_workloads._studies.design.evaluation import evaluate
+from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.inputs import outcome_rules as rules
+from fedjob_workloads._studies.inputs.outcome_rules import Tally
+from fedjob_workloads._studies.site.surveyed_rows import in_any, may_blind
+
+
+def outcome_counts(
+    frames: Mapping[str, Frame], question: AskedOutcomes, min_cell: int, *, is_partition: bool
+) -> OutcomeCounts:
+    """Answer for the models that the site has. The parts of one file differ by design, so they are not compared."""
+    is_in_project = frames[MAIN].consent.clearance is not None
+    entries: dict[str, int] = {}
+    blinded: list[str] = []
+    for position, outcome in enumerate(question.outcomes):
+        frame = frames.get(outcome.model)
+        if frame is None:
+            continue
+        counter = _Counter(frame, min_cell)
+        tallies = [counter.gaps_in(arm) for arm in outcome.arms]
+        names = rules.count_names(position, outcome)
+        if not is_in_project:
+            entries |= dict(zip(names, (count for tally in tallies for count in tally), strict=True))
+        if may_blind(frames.values()) and not len(frame):
+            blinded += names
+        if not is_partition:
+            entries |= {f"{position}/{flag}": 1 for flag in counter.flags(outcome, tallies)}
+    return OutcomeCounts(
+        entries={name: count for name, count in entries.items() if count},
+        analysed=1 if is_in_project else int(in_any(frames.values()).sum()),
+        blinded=tuple(blinded),
+    )
+
+
+class _Counter:
+    """Counts the patients of one model. Its arrays have an entry for each offered row."""
+
+    def __init__(self, frame: Frame, min_cell: int) -> None:
+        self._frame = frame
+        self._selection = frame.selection
+        self._min_cell = min_cell
+        self._is_in_project = frame.consent.clearance is not None
+
+    def gaps_in(self, arm: Arm) -> Tally:
+        """Count the patients of an arm, and those with a gap. A variable that cannot be the treatment has none."""
+        variable = next((node for node in rules.arm_variables(self._selection) if node.key == arm.variable), None)
+        if variable is None or (self._is_in_project and source_column(variable) is None):
+            return Tally(0, 0, 0)
+        values = evaluate(variable, self._frame.columns)
+        if values.kind == "Number" and arm.level in ("0", "1", "2"):
+            return self._tally(self._has_gap, among=values.data == int(arm.level))
+        is_measured = values.kind == "Number" and variable != self._selection.by
+        if is_measured or values.kind == "Date":
+            return Tally(0, 0, 0)
+        return self._tally(self._has_gap, among=values.positions(variable, [arm.level]) == 0)
+
+    def flags(self, outcome: AskedOutcome, arms: list[Tally]) -> Iterator[str]:
+        """Yield the findings about this site alone, given the gaps of its arms."""
+        yield from (f"{position}/uneven" for position in rules.uneven_arms(outcome, arms))
+        is_wider_than_subset = self._is_in_project and self._selection.parameters.subset  # others may need no outcome
+        if not is_wider_than_subset and rules.has_many_gaps(self._tally(self._has_gap, among=self._is_compared)):
+            yield "gaps"
+        for cause, rows in self._causes():
+            tally = self._tally(rows, among=~self._has_gap)
+            yield from (f"{cause}/{flag}" for flag in rules.cause_flags(tally, self._min_cell))
+
+    @cached_property
+    def _is_compared(self) -> Array:
+        subset = self._selection.parameters.subset
+        if subset is None or self._is_in_project:
+            return np.ones(self._frame.offered, dtype=bool)
+        return np.asarray(evaluate(subset, self._frame.columns).numbers(subset) == 1)
+
+    @cached_property
+    def _has_gap(self) -> Array:
+        """Flag the rows without an outcome or a time. Round 1 warns of those that are undefined, as log(-1) is."""
+        formula = self._selection.formula
+        columns = self._frame.columns
+        flags = np.zeros(self._frame.offered, dtype=bool)
+        for node in filter(None, (formula.outcome, formula.time)):
+            if (
+                self._is_in_project and len(node.columns) > 1
+            ):  # one column could choose the rows in which another counts
+                continue
+            lacks_a_cell = np.any([np.isnan(columns[key].data) for key in node.columns], axis=0)
+            flags |= lacks_a_cell & np.isnan(evaluate(node, columns).data)
+        return flags
+
+    def _causes(self) -> Iterator[tuple[str, Array]]:
+        """Yield the rows of each cause, if the study says which values are the event."""
+        study = self._selection.parameters
+        outcome = self._selection.formula.outcome
+        values = evaluate(outcome, self._frame.columns)
+        if self._is_in_project and source_column(outcome) is None:
+            return
+        is_constant = len(np.unique(values.data[self._frame.rows])) < 2
+        if is_constant and source_column(outcome) and not self._is_in_project:  # the survey warns of that
+            return
+        if study.positive and values.kind != "Date":
+            has_event = ~np.isnan(values.positions(outcome, study.positive))
+        elif is_logical(outcome):
+            has_event = values.data == 1
+        else:
+            return
+        competes = ~np.isnan(values.positions(outcome, study.competing))
+        yield from zip(rules.CAUSES, (has_event, competes, ~has_event & ~competes), strict=True)
+
+    def _tally(self, having: Array, among: Array) -> Tally:
+        among = among & self._is_compared
+        step = self._min_cell
+        patients = count_patients(among, self._frame.offered_patients) // step * step
+        with_it = count_patients(among & having, self._frame.offered_patients) // step * step
+        return Tally(patients, with_it, slack=step // 2 if patients else 0)
