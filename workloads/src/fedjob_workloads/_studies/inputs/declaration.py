@@ -26,4 +26,4 @@ def figures_of(outline: SiteOutline) -> Iterator[tuple[str, SumKind | None]]:
     if outline.rows.offered:
         yield "rows", sent.counts
     for described in outline.inputs:
-        yield from ((name, _KINDS.get(name)) for name in described.model_fields_set)
+        yield from ((name, _KINDS.get(name)) for name in sorted(described.model_fields_set))
