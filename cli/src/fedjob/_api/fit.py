@@ -52,12 +52,12 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
             from fedjob._api.arguments import absolute  # noqa: PLC0415
             from fedjob._api.fit_arguments import check_arguments  # noqa: PLC0415
             from fedjob._api.fit_run import FitRun  # noqa: PLC0415
-            from fedjob._api.frame_categories import category_warnings  # noqa: PLC0415
+            from fedjob._api.frame_parameters import with_frame_types  # noqa: PLC0415
             from fedjob._api.frames import errors_about_frames, site_files  # noqa: PLC0415
             from fedjob._api.job import tables_request  # noqa: PLC0415
 
         check_arguments(formula, parameters)
-        files, site_names = site_files(tables, Path(scratch))
+        files, site_names, frames = site_files(tables, Path(scratch))
         request = tables_request(
             files,
             {"formula": formula, **parameters},
@@ -67,6 +67,7 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
             sites=sites,
             site_names=site_names,
         )
+        request, frame_warnings = with_frame_types(request, frames) if frames else (request, [])
         run = FitRun(
             request=request,
             name=name,
@@ -74,7 +75,7 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
             folder=absolute(dir) or Path(scratch, "run"),
             is_kept=dir is not None,
             forks=forks,
-            frame_warnings=category_warnings(tables, formula),
+            frame_warnings=frame_warnings,
         )
         with errors_about_frames(files, Path(scratch)):
             return run.report()

@@ -87,4 +87,7 @@ class FitRun:
             else:
                 error.add_note("To keep the logs of the run, pass dir=.")
             raise
-        return Report(read_report(source), [*notes, *self.frame_warnings])
+        content = read_report(source)
+        if self.frame_warnings:
+            content = content.model_copy(update={"warnings": (*self.frame_warnings, *content.warnings)})
+        return Report(content, notes)

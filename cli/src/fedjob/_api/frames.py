@@ -1,27 +1,27 @@
-"""Write the data frames of `fedjob.fit` to temporary Parquet files, since each client reads its own table.
-
-Frames are recognised by their methods, since pandas and Polars are optional.
-"""
+"""Write the data frames of `fedjob.fit` to temporary Parquet files, since each client reads its own table."""
 
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from fedjob._api.frame_converter import PlainFrame, is_frame, plain_frame
 from fedjob._errors import DataError, UsageError
 from fedjob._manifest.site_names import valid_name
 
 _BY_NAME: Final = '{"north": north, "south": south}'
 
 
-def site_files(tables: Any, folder: Path) -> tuple[list[Any], list[str]]:
-    """Return a file for each site, and the sites' names if the user has given any. Frames are written to ``folder``."""
+def site_files(tables: Any, folder: Path) -> tuple[list[Any], list[str], list[PlainFrame]]:
+    """Return a file for each site, the names that the user has given them, and the frames written to ``folder``."""
     if not isinstance(tables, Mapping):
-        return _listed_files(tables), []
+        return _listed_files(tables), [], []
     site_names = _site_names(tables)
     files = []
+    frames = []
     for site, table in zip(site_names, tables.values(), strict=True):
         if isinstance(table, str | os.PathLike):
             files.append(table)
@@ -29,9 +29,9 @@ def site_files(tables: Any, folder: Path) -> tuple[list[Any], list[str]]:
         if sum(other is table for other in tables.values()) > 1:
             raise UsageError(f"site {site} has the same data frame as another, so its rows would count twice")
         file = folder / f"{site}.parquet"
-        _write(table, file, site)
+        frames.append(_write(table, file, site))
         files.append(file)
-    return files, site_names
+    return files, site_names, frames
 
 
 @contextmanager
@@ -72,31 +72,14 @@ def _site_names(tables: Mapping[Any, Any]) -> list[str]:
     return list(keys_by_name)
 
 
-def _write(frame: Any, file: Path, site: str) -> None:
-    is_pandas = hasattr(frame, "to_parquet")
-    is_polars = hasattr(frame, "write_parquet")
-    if not is_pandas and not is_polars:
+def _write(frame: Any, file: Path, site: str) -> PlainFrame:
+    import pyarrow.parquet  # noqa: PLC0415 - it starts a thread, so only after a fork
+
+    if not is_frame(frame):
         raise UsageError(f"site {site} has a {type(frame).__name__}; give a file, or a data frame of pandas or Polars")
+    plain = plain_frame(frame, f"the data frame of {site}")
     try:
-        if is_pandas:
-            _storable(frame).to_parquet(file, engine="pyarrow", index=False)
-        else:
-            frame.write_parquet(file)
-    except (TypeError, ValueError, NotImplementedError, OverflowError) as error:
-        remedy = "keep only columns of numbers, texts and dates, each with its own name"
-        raise DataError(f"the data frame of {site} cannot be used ({error}); {remedy}") from error
-
-
-def _storable(frame: Any) -> Any:
-    """Return a copy of a pandas frame with the types that Parquet has. A named index becomes a column."""
-    index_names = [name for name in frame.index.names if name is not None and name not in frame.columns]
-    if index_names:
-        frame = frame.reset_index(index_names)
-    frame = frame.rename(columns=str)
-    if frame.columns.has_duplicates:
-        raise ValueError(f"it has two columns {frame.columns[frame.columns.duplicated()][0]!r}")
-    for name, kind in frame.dtypes.items():
-        # Such a column may mix numbers and words, or hold intervals. As text, it is read like one of a CSV file.
-        if kind.name in ("object", "category"):
-            frame[name] = frame[name].astype(object).map(str, na_action="ignore").astype("string")
-    return frame
+        pyarrow.parquet.write_table(plain.table, file)
+    except (ValueError, NotImplementedError) as error:
+        raise DataError(f"the data frame of {site} cannot be stored ({error}); leave that column out") from error
+    return replace(plain, table=plain.table.schema.empty_table())  # the file has the rows

@@ -13,10 +13,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
+from fedjob._api.frame_converter import is_frame, logical_error, plain_frame
 from fedjob._api.records import Records
-from fedjob._errors import UsageError
+from fedjob._errors import FedjobError, UsageError
 from fedjob._local.locations import Location, location
+from fedjob._observer import warn
 from fedjob_protocol._storage.prediction_table import PredictedColumns
+from fedjob_protocol._tables.keys import name_key
 
 
 @contextmanager
@@ -28,27 +33,32 @@ def input_file(inputs: Any, *, by_name: bool) -> Iterator[Location | None]:
     if inputs is None or isinstance(inputs, str | os.PathLike):
         yield None if inputs is None else location(inputs)
         return
+    if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # a pandas Series, which is one row
+        inputs = inputs.to_frame().T.infer_objects().reset_index(drop=True)
+    plain = plain_frame(inputs, "the data frame") if by_name and is_frame(inputs) else None
+    for warning in plain.warnings.values() if plain else ():
+        warn(warning)
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         try:
-            file = _write(inputs, Path(scratch), by_name=by_name)
+            file = _write(plain.rows() if plain else inputs, Path(scratch))
         except (TypeError, ValueError) as error:
             remedy = "use a file, a DataFrame, a list of mappings or an array"
             raise UsageError(f"inputs of type {type(inputs).__name__} cannot be used ({error}); {remedy}") from error
-        yield file
+        try:
+            yield file
+        except FedjobError as error:
+            for name in plain.logicals_from_r if plain else ():  # they were left out, which matters only if needed
+                if re.search(rf"(?<!\w){re.escape(name_key(name))}(?!\w)", error.message):
+                    raise logical_error(name) from error
+            raise
 
 
-def _write(inputs: Any, folder: Path, *, by_name: bool) -> Path:
+def _write(inputs: Any, folder: Path) -> Path:
     """Write inputs as a JSON list. Tables are recognised by their methods, since pandas and Polars are optional."""
     if not len(inputs):
         raise ValueError("it is empty")
-    if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # a pandas Series, which is one row
-        inputs = inputs.to_frame().T
-    if not by_name and hasattr(inputs, "columns") and hasattr(inputs, "to_numpy"):
+    if hasattr(inputs, "columns") and hasattr(inputs, "to_numpy"):
         inputs = inputs.to_numpy()
-    elif hasattr(inputs, "to_dicts"):  # a Polars DataFrame
-        inputs = inputs.to_dicts()
-    elif hasattr(inputs, "columns") and hasattr(inputs, "notna"):  # a pandas DataFrame; its NaN becomes null
-        inputs = inputs.astype(object).where(inputs.notna(), None).to_dict("records")
     file = folder / "inputs.json"
     file.write_text(json.dumps([inputs] if isinstance(inputs, Mapping) else inputs, default=_plain), encoding="utf-8")
     return file
@@ -56,6 +66,8 @@ def _write(inputs: Any, folder: Path, *, by_name: bool) -> Path:
 
 def _plain(value: Any) -> Any:
     """Convert an array, a date or a decimal number, which JSON does not know."""
+    if isinstance(value, np.float32 | np.float16):  # as in a data frame, 5.7 stays 5.7
+        return float(str(value))
     for method in ("tolist", "isoformat", "__float__"):
         if hasattr(value, method):
             return getattr(value, method)()

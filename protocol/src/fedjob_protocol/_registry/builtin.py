@@ -443,6 +443,9 @@ class TableParameters(FileFormat):
     """Columns with numbers, although they look like identifiers or dates."""
     reference: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cell] = Field(default={}, max_length=2000)
     """The reference level of each listed column. The default is the lowest number, or the first word."""
+    order: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cells] = Field(default={}, max_length=2000)
+    """The order of the levels of each listed category. Unlisted levels follow, sorted. `fedjob.fit`
+    takes it from the data frames."""
     missing: Literal["Fill", "Drop"] = "Fill"
     """Fill in missing inputs with the pooled mean or the most frequent value, or drop their rows."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2

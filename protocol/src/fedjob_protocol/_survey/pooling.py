@@ -17,6 +17,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey import mismatches
 from fedjob_protocol._survey.open_label import needs_values
 from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import MAX_INPUTS, OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import (
     MAX_COLUMNS,
@@ -160,7 +161,8 @@ def _feature(column: BySite, design: Design) -> Feature:
     key = parts[0].key
     if any(part.kind is Kind.CATEGORY for part in parts):
         counts = level_rows(parts)
-        levels = in_order(counts)
+        stated = (key_among(level, counts) for level in (design.order or {}).get(key, ()))
+        levels = tuple(dict.fromkeys([*filter(counts.__contains__, stated), *in_order(counts)]))
         other = (OTHER,) if any(part.has_unknown for part in parts) else ()
         reference = design.reference.get(key)
         reference_first = sorted(levels, key=lambda level: level != reference)

@@ -14,6 +14,11 @@ from typing import Final
 
 from fedjob_protocol._tables.summary import MAX_KEY, NO, YES
 
+GAPS: Final = frozenset(
+    {"?", "-", "--", "\N{EN DASH}", "\N{EM DASH}", ".", "na", "n/a", "n.a.", "<na>", "nan", "-nan", "null", "\\n"}
+    | {"missing", "k.a.", "#n/a", "#na", "#nv", "#null!", "#div/0!", "#value!", "#num!", "#ref!"}
+)
+"""The usual spellings of a missing value."""
 _ANSWERS: Final = {
     **dict.fromkeys(("yes", "true", "ja", "wahr", "oui", "vrai", "sí", "sì", "sim", "verdadero", "vero"), YES),
     **dict.fromkeys(("no", "false", "nein", "falsch", "non", "faux", "nee", "não", "falso"), NO),

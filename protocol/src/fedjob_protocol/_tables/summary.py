@@ -137,6 +137,10 @@ class Design(Answer):
     classes: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
     drops_missing: bool = False
     reference: dict[Key, Key] = Field(default={}, max_length=MAX_COLUMNS)
+    order: dict[Key, Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)]] | None = Field(
+        default=None, max_length=MAX_COLUMNS, exclude_if=is_absent
+    )
+    """The stated order of the levels of some columns."""
     is_balanced: bool = False
     class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
     roles: dict[Literal["label", "time", "event"], Key] | None = Field(default=None, exclude_if=is_absent)

@@ -33,7 +33,7 @@ from fedjob_client._models.family import family_of
 from fedjob_client._tables.cells import as_category, column_of
 from fedjob_client._tables.declared import declared_kinds
 from fedjob_client._tables.reading.selected_rows import Rows
-from fedjob_client._tables.reading.settings import column_keys, reference_levels
+from fedjob_client._tables.reading.settings import column_keys, level_orders, reference_levels
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
@@ -312,7 +312,11 @@ class StudyTable(SiteTable):
         """
         unused_keys = set(filter(self.offers, self.train.table.keys)) - self.surveyed_rows.keys()
         reference = {key: level for key, level in self.design.reference.items() if key not in unused_keys}
-        return self.design.model_copy(update={"reference": reference, "has_several_samples": bool(self.study.models)})
+        order = level_orders(self.settings)
+        has_several_samples = bool(self.study.models)
+        return self.design.model_copy(
+            update={"reference": reference, "order": order, "has_several_samples": has_several_samples}
+        )
 
 
 @contextmanager

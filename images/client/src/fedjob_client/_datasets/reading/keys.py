@@ -8,14 +8,10 @@ imports it.
 from string import ascii_lowercase
 from typing import Final
 
-from fedjob_protocol._tables.keys import folded, key_among, name_key, short_answers, spelling, value_key
+from fedjob_protocol._tables.keys import GAPS, folded, key_among, name_key, short_answers, spelling, value_key
 
 __all__ = ["GAPS", "GAPS_AMONG_NUMBERS", "folded", "key_among", "name_key", "short_answers", "spelling", "value_key"]
 
-GAPS: Final = frozenset(
-    {"?", "-", "--", "\N{EN DASH}", "\N{EM DASH}", ".", "na", "n/a", "n.a.", "<na>", "nan", "-nan", "null", "\\n"}
-    | {"missing", "k.a.", "#n/a", "#na", "#nv", "#null!", "#div/0!", "#value!", "#num!", "#ref!"}
-)
 _TAGGED_GAPS: Final = frozenset(f".{letter}" for letter in f"{ascii_lowercase}_")
 """The missing values ``.a`` to ``.z`` and ``._`` of Stata and SAS."""
 GAPS_AMONG_NUMBERS: Final = frozenset({"none", "unknown", "unk", "nd", "n.d.", "not available"}) | _TAGGED_GAPS

@@ -12,7 +12,7 @@ from fedjob_client._datasets.reading.options import Cell
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol._tables.summary import MAX_LEVELS, Outcome
 from fedjob_protocol.config import DataConfig
 
 
@@ -73,6 +73,12 @@ def reference_levels(settings: TableParameters) -> dict[str, str]:
     """Return ``reference`` with normalised names and values, sorted so that it is equal at all sites."""
     pairs = [(name_key(name), value_key(level)) for name, level in settings.reference.items()]
     return dict(sorted(pairs))
+
+
+def level_orders(settings: TableParameters) -> dict[str, tuple[str, ...]] | None:
+    """Return ``order`` in the same form, or ``None`` if it is empty."""
+    pairs = [(name_key(name), tuple(map(value_key, levels[:MAX_LEVELS]))) for name, levels in settings.order.items()]
+    return dict(sorted(pairs)) or None
 
 
 def _training_parameters(settings: TableParameters) -> Iterator[str]:

@@ -18,7 +18,7 @@ from fedjob_client._datasets.split_column import RESERVED_NOTE
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._tables.cells import column_of
 from fedjob_client._tables.reading.labels import blank_label
-from fedjob_client._tables.reading.settings import column_keys, reference_levels
+from fedjob_client._tables.reading.settings import column_keys, level_orders, reference_levels
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.summary import NO, YES, Design, Kind, Outcome
@@ -195,6 +195,7 @@ def design_of(settings: TableParameters, label: Column, *, has_classes: bool) ->
         classes=None if classes is None else tuple(map(key_of, classes)),
         drops_missing=settings.missing == "Drop",
         reference=reference_levels(settings),
+        order=level_orders(settings),
         is_balanced=settings.class_weights == "Balanced",
         class_weights=dict(sorted((key_of(name), weight) for name, weight in weights.items())),
     )

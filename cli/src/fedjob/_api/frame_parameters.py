@@ -1,0 +1,188 @@
+"""Tell a job what the types of its data frames state, since a file has only the values.
+
+Categories with the codes 1, 2, 3 go into ``data.parameters.categorical``, and those in another order than the sorted
+one into ``order`` too. They then hold in every formula and setting. A column that the reader would code alike gets no
+entry, so its job is that of the same table in a file. A *key* is a normalised spelling.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from graphlib import CycleError, TopologicalSorter
+from itertools import chain, pairwise
+from typing import Any, Final
+
+from pydantic import ValidationError
+
+from fedjob._api.frame_converter import PlainFrame, logical_error
+from fedjob._errors import DataError
+from fedjob._manifest.request import TablesRequest
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._formula import functions
+from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_protocol._schemas.study_settings import ORDINAL
+from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
+from fedjob_protocol._tables.summary import NO, YES
+
+MAX_CODES: Final = 50
+"""With more categories, a column that no formula names may be an id, and the reader decides."""
+_NO_INPUTS: Final = ("ignore", "group", "split", "user")
+_ONLY_NUMBERS: Final = ("numeric", "time")
+
+
+def with_frame_types(request: TablesRequest, frames: Sequence[PlainFrame]) -> tuple[TablesRequest, list[str]]:
+    """Return the request with the categories of its frames, and warnings; raise `DataError`."""
+    names = {name_key(name): name for frame in frames for name in frame.table.column_names}
+    selections = _selections(request, names)
+    recoded = _recoded_keys(request)
+    used = {key for selection in selections for key in selection.read} if request.study else set(names)
+    used = (used | recoded) - _listed_keys(request, _NO_INPUTS)
+    for name in chain.from_iterable(frame.logicals_from_r for frame in frames):
+        if name_key(name) in used:
+            raise logical_error(name)
+    warnings = [line for frame in frames for name, line in frame.warnings.items() if name_key(name) in used]
+
+    named = {key for selection in _selections(request, ()) for key in selection.read}  # not only by a dot
+    categorical = []
+    orders = {}
+    for key in sorted(used.intersection(names) - _listed_keys(request, _ONLY_NUMBERS)):
+        name = names[key]
+        lists = [texts for frame in frames for other, texts in frame.categories.items() if name_key(other) == key]
+        if not any(lists):
+            continue
+        _refuse_lookalikes(name, lists)
+        texts = _joined_order(name, lists, warnings)
+        keys = tuple(map(value_key, texts))
+        if "missingValues" not in request.parameters:
+            warnings += _gap_warnings(name, texts)
+        if len(keys) > MAX_CODES and key not in named:
+            continue
+        are_codes = all(map(is_number, set(keys) - GAPS)) and not set(keys) <= {NO, YES}
+        is_ordered = any(name_key(other) == key for frame in frames for other in frame.ordered)
+        needs_order = _needs_order(key, texts, selections, is_ordered=is_ordered)
+        if key in recoded and (are_codes or needs_order):
+            remedy = "state them with factor() in the formula, or recode the data frame instead"
+            warnings.append(f"column {name!r} is recoded, so the categories of its type are not used; {remedy}")
+        elif needs_order:
+            categorical.append(name)
+            orders[name] = texts
+        elif are_codes:
+            categorical.append(name)
+
+    parameters = _with_categories(request.parameters, categorical, orders)
+    sites = {  # a site's own list would replace that of the job
+        site: _with_categories(own, categorical, {}) if "categorical" in own else own
+        for site, own in request.sites.items()
+    }
+    return replace(request, parameters=parameters, sites=sites), list(dict.fromkeys(warnings))
+
+
+def _selections(request: TablesRequest, columns: Collection[str]) -> list[Selection]:
+    """Return what each model of a study reads, if a dot stands for ``columns``. The draft reports a wrong study."""
+    settings = {**request.study, "model": request.model, "positive": request.parameters.get("positive")}
+    try:
+        study = StudyParameters.model_validate({name: value for name, value in settings.items() if value is not None})
+        return list(study.selections(set(columns) - _listed_keys(request, _NO_INPUTS)).values())
+    except (ValidationError, FormulaError):
+        return []
+
+
+def _listed_keys(request: TablesRequest, parameters: Sequence[str]) -> set[str]:
+    """Return the columns that some parameters name."""
+    return {name_key(name) for parameter in parameters for name in _as_list(request.parameters.get(parameter))}
+
+
+def _as_list(value: Any) -> list[Any]:
+    if value is None:
+        return []
+    return list(value) if isinstance(value, list | tuple) else [value]
+
+
+def _recoded_keys(request: TablesRequest) -> set[str]:
+    """Return the columns whose name or values a rule changes at some site."""
+    keys = set()
+    for parameters in (request.parameters, *request.sites.values()):
+        rules = parameters.get("recode")
+        for name, rule in rules.items() if isinstance(rules, Mapping) else ():
+            if isinstance(rule, Mapping) and rule.keys() - {"missing"}:
+                keys |= {name_key(name), name_key(rule.get("from", name))}
+    return keys
+
+
+def _refuse_lookalikes(name: str, lists: Sequence[Sequence[str]]) -> None:
+    for texts in lists:
+        by_key: dict[str, str] = {}
+        for text in filter(is_number, texts):
+            if (other := by_key.setdefault(value_key(text), text)) != text:
+                problem = f"the categories {other!r} and {text!r} of column {name!r} would be read as one number"
+                raise DataError(f"{problem}; put a letter before each category")
+
+
+def _joined_order(name: str, lists: Sequence[Sequence[str]], warnings: list[str]) -> list[str]:
+    """Return the categories of all frames in an order that agrees with each: b, c and a, c give a, b, c."""
+    texts = {value_key(text): text for text in chain(*lists)}
+    sorter = TopologicalSorter[str](dict.fromkeys(texts, ()))
+    for listed in lists:
+        for earlier, later in pairwise(dict.fromkeys(map(value_key, listed))):
+            sorter.add(later, earlier)
+    try:
+        sorter.prepare()
+    except CycleError:
+        problem = f"the data frames order the categories of column {name!r} differently"
+        warnings.append(f"{problem}, so the first one counts: {shortened(list(texts.values()), 8)}")
+        return list(texts.values())
+    ordered = []
+    ready: set[str] = set()
+    while ready := ready.union(sorter.get_ready()):
+        first = in_order(ready)[0]
+        ordered.append(texts[first])
+        ready.remove(first)
+        sorter.done(first)
+    return ordered
+
+
+def _gap_warnings(name: str, texts: Sequence[str]) -> Iterator[str]:
+    for text in texts:
+        if value_key(text) in GAPS:
+            yield f"the category {text!r} of column {name!r} is read as a missing value; to keep it, rename it"
+
+
+def _needs_order(key: str, texts: Sequence[str], selections: Sequence[Selection], *, is_ordered: bool) -> bool:
+    """Return whether a study would take the levels of a column in the wrong order, or refuse them for having none."""
+    keys = tuple(map(value_key, texts))
+    is_default = keys == in_order(keys)
+    if any(_is_ordinal(selection) and key in selection.formula.outcome.columns for selection in selections):
+        if not is_ordered and list(texts) == sorted(texts):  # "high, low, middle" is nobody's choice
+            return False
+        is_default = is_default and all(map(is_number, keys))
+    if is_default:
+        return False
+    for selection in selections:
+        uses = [variable for variable in selection.modelled if key in variable.columns]
+        if key in selection.surveyed and not (uses and all(map(_states_order, uses))):
+            return True
+    return False
+
+
+def _is_ordinal(selection: Selection) -> bool:
+    return selection.parameters.model == ORDINAL or selection.formula.outcome.is_call("ordered")
+
+
+def _states_order(variable: Node) -> bool:
+    calls = [node for node in variable.walk() if node.is_call("relevel", *functions.FACTORS)]
+    return any({"ref", "levels"} & functions.bound(call).keys() for call in calls)
+
+
+def _with_categories(
+    parameters: Mapping[str, Any], categorical: Sequence[str], orders: Mapping[str, Sequence[str]]
+) -> dict[str, Any]:
+    """Add to the user's own parameters, which take precedence."""
+    joined = dict(parameters)
+    if categorical:
+        joined["categorical"] = list(dict.fromkeys([*_as_list(parameters.get("categorical")), *categorical]))
+    if orders and isinstance(own := parameters.get("order", {}), Mapping):
+        stated = set(map(name_key, own))
+        joined["order"] = {**{name: texts for name, texts in orders.items() if name_key(name) not in stated}, **own}
+    return joined
