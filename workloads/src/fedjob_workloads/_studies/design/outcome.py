@@ -20,7 +20,7 @@ import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.derived import visible_columns
-from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical
+from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical, source_column
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._registry.model_traits import model_traits
@@ -145,12 +145,19 @@ def selects_by_outcome(selection: Selection) -> bool:
     return subset is not None and not subset.columns.isdisjoint(selection.formula.outcome.columns)
 
 
-def outcome_of(selection: Selection, levels: Levels | None, codes: Collection[str], plan: PlanOutcome) -> Outcome:
+def outcome_of(
+    selection: Selection,
+    levels: Levels | None,
+    codes: Collection[str],
+    plan: PlanOutcome,
+    *,
+    ordered: Collection[str] = (),
+) -> Outcome:
     """Choose model and events as R does, or raise `FormulaError` where R would silently join or order values."""
     variable = selection.formula.outcome
     model = COX if selection.formula.time else selection.parameters.model
     if model == ORDINAL:
-        return _ordinal(variable, levels)
+        return _ordinal(variable, levels, ordered)
     own = values_of(levels, codes)
     has_chosen_values = len(own) > 1 and selects_by_outcome(selection)
     values = own if has_chosen_values else own | plan.values
@@ -246,9 +253,9 @@ def _events(selection: Selection, levels: Levels, values: frozenset[str], plan: 
     return events
 
 
-def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
-    """Return an outcome with ordered levels. Numbers have an order, but that of words must be stated."""
-    has_no_stated_order = _has_no_stated_order(variable)
+def _ordinal(variable: Node, levels: Levels | None, ordered: Collection[str]) -> Outcome:
+    """Return an outcome with ordered levels. Words need a stated order, in the formula or as an ``ordered`` column."""
+    has_no_stated_order = _has_no_stated_order(variable) and source_column(variable) not in ordered
     is_numeric = all(map(is_number, levels or ()))
     if levels is None or (has_no_stated_order and not is_numeric):
         name = visible_columns(variable)[0].text

@@ -73,6 +73,8 @@ class Census:
         """In a plan, once all its models have taken their census: what they have found about this one's outcome."""
         self.selection = selection
         self.clearance = preparation.design.clearance
+        self.ordered = frozenset(preparation.design.order or ()).difference(preparation.design.reference)
+        """The columns whose levels have the order in ``data.parameters.order``."""
         self._surveyed = {feature.key: feature.levels for feature in preparation.features}
 
     @cached_property

@@ -93,7 +93,9 @@ class View:
     @cached_property
     def outcome(self) -> Outcome:
         """The model, and the coding of its outcome."""
-        outcome = outcome_of(self.selection, self._outcome_levels, self.codes, self.plan_outcome)
+        outcome = outcome_of(
+            self.selection, self._outcome_levels, self.codes, self.plan_outcome, ordered=self.census.ordered
+        )
         if not self.clearance:  # a project does not tell whether these numbers are whole, and only warns
             check_guessed_model(self.selection, outcome, self.codes)
         return outcome
