@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from fedjob._errors import EXIT_FAILED, StorageError, UsageError, file_errors
-from fedjob_protocol._storage.connection_strings import NO_DATABASE, is_connection_string
+from fedjob_protocol._runtime.connection_strings import NO_DATABASE, is_connection_string
 from fedjob_protocol._storage.object_urls import url_parts, url_problem
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._validation.rules import local_problems
 from fedjob_protocol._registry.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol._registry.references import module_of
-from fedjob_protocol._storage.connection_strings import NO_DATABASE, is_connection_string
+from fedjob_protocol._runtime.connection_strings import NO_DATABASE, is_connection_string
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_problem
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol._user_code.scripts import find_script

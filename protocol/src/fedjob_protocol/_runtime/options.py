@@ -15,8 +15,8 @@ from cyclopts import App, ArgumentCollection, CycloptsError, Parameter, Token, c
 from typing_extensions import override
 
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._runtime.connection_strings import is_connection_string
 from fedjob_protocol._runtime.process import EXIT_USAGE
-from fedjob_protocol._storage.connection_strings import is_connection_string
 
 NO_OPTION: Final = Parameter(parse=False)
 """Marks a field that only the program sets, such as a token: other users can read a command line."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl
 
-from fedjob_protocol._storage.connection_strings import is_connection_string
+from fedjob_protocol._runtime.connection_strings import is_connection_string
 from fedjob_protocol._storage.object_urls import SCHEMES, url_parts, url_problem
 
 RESULT_SUFFIX: Final = ".query-result"

@@ -61,7 +61,7 @@ class _Rows(NamedTuple):
     names: list[str]
     rows: Iterator[Sequence[object]]
     """The untyped cells of each row, followed by its typed ones."""
-    count: Callable[[], int]
+    count_rows: Callable[[], int]
     """Returns the number of rows, up to one above the limit; 0 if it is unknown."""
     typed_places: Sequence[int] = ()
     """The column to which each typed cell belongs."""
@@ -101,7 +101,7 @@ def _collected(result: _Rows) -> list[ResultColumn]:
         for column, values in zip(columns, zip(*batch, strict=True), strict=True):
             column.add(values)
         if cells >= _COUNTED_CELLS and not is_counted:
-            check_limit(result.count() * len(names), MAX_SHEET_CELLS, "cells or more", _FEWER)
+            check_limit(result.count_rows() * len(names), MAX_SHEET_CELLS, "cells or more", _FEWER)
             is_counted = True
     if not cells:
         raise DataError("the query gives no row; check its conditions")

@@ -17,9 +17,9 @@ from fedjob_client._datasets.database_urls import is_database_url, source_proble
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import state_folder
 from fedjob_protocol._codes.routes import MEMBER_PORT
+from fedjob_protocol._runtime.connection_strings import is_connection_string, without_password
 from fedjob_protocol._runtime.options import CommandSettings, between
 from fedjob_protocol._runtime.user import keep_files_private
-from fedjob_protocol._storage.connection_strings import is_connection_string, without_password
 from fedjob_protocol._storage.object_urls import is_object_url
 from fedjob_protocol.config import Device
 

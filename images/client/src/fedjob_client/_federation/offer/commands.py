@@ -13,8 +13,8 @@ from cyclopts import App, Parameter
 from fedjob_client._federation.options import FolderOptions, check_source
 from fedjob_client._federation.terminal import require_consent, say
 from fedjob_client.errors import ClientError, SettingsError
+from fedjob_protocol._runtime.connection_strings import without_password
 from fedjob_protocol._runtime.system import escape_unencodable_output
-from fedjob_protocol._storage.connection_strings import without_password
 from fedjob_protocol.wire import printable
 
 _Repeated: TypeAlias = Annotated[tuple[str, ...], Parameter(show_default=False, allow_config=False)]

@@ -86,7 +86,7 @@ class PooledCount:
         totals = yield from add_up(self._depths())
         yield from self._subtract_own(totals)
         is_filled = self._unexplained_cells()
-        totals = yield from add_up({**is_filled, **self._covers()})
+        totals = yield from add_up(dict([*is_filled.items(), *self._covers().items()]))
         self._explain_by([cell for cell in is_filled if not totals[cell]])
         flags = yield from add_up(self._confirmations(totals))
         for trial in self._trials:

@@ -63,7 +63,7 @@ def _shapes(variable: Node) -> list[tuple[str, ...]]:
         upper = _tail(f"({operand.key})", knots[-3:])
         lower = _tail(f"(-({operand.key}))", [-knot for knot in reversed(knots[:3])])
         return [(upper,), (lower,)]
-    shapes = [(parts.bare(node).key,)]
+    shapes: list[tuple[str, ...]] = [(parts.bare(node).key,)]
     for call in parts.arithmetic(node):
         if call.kind != "Call" or call.columns != node.columns:
             continue
