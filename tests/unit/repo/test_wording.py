@@ -9,6 +9,7 @@ from tests.support.repository import DISTRIBUTIONS, ROOT, source_modules
 AVOIDED = re.compile(r"(?<![\w.])(gap|picture)s?\b", re.IGNORECASE)
 NOT_MESSAGES = {
     "fedjob_client._datasets.reading.keys": {"GAPS"},  # in __all__
+    "fedjob_client._datasets.media.picture_folders": {"picture"},  # the name of a folder
     # Notes in the stored runs of released versions.
     "fedjob_operator._report.row_counts": {" pictures without a label are left out", " rows with gaps are left out"},
     # Keys on which all versions must agree.

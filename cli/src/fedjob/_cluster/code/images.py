@@ -24,7 +24,7 @@ _STOCK: Final = """
     packaging platformdirs pooch prometheus_client propcache pyarrow pycparser pydantic pydantic_core pygments
     pyreadstat python_calamine pythonjsonlogger requests rich rich_rst safetensors starlette tenacity threadpoolctl
     typing_extensions typing_inspection urllib3 uvicorn uvloop xxhash yaml yarl fedjob_workloads
-    apprise jinja2 markdown markupsafe oauthlib requests_oauthlib
+    apprise jinja2 markdown markupsafe oauthlib psycopg psycopg_binary requests_oauthlib
 """
 """Modules of requirements/image-client.txt; a test compares them."""
 _TORCH: Final = """

@@ -51,7 +51,7 @@ def flag_names(position: int, outcome: AskedOutcome) -> list[str]:
     """Return the entries with flags."""
     of_arms = [f"{arm}/uneven" for arm in range(len(outcome.arms))]
     of_causes = [f"{cause}/{flag}/{share}" for cause in CAUSES for flag in ("has", "lacks") for share in SHARES]
-    return [f"{position}/{name}" for name in ("gaps", *of_arms, *of_causes)]
+    return [f"{position}/{name}" for name in ("missing", *of_arms, *of_causes)]
 
 
 def pooled_arms(position: int, outcome: AskedOutcome, totals: Mapping[str, int]) -> list[Tally]:

@@ -120,8 +120,8 @@ class OutcomeComparison(SurveyCheck[AskedOutcomes]):
             selection = self.study.plan[outcome.model].selection()
             prefix = f"{position}/"
             sites = {name.removeprefix(prefix): names for name, names in senders.items() if name.startswith(prefix)}
-            if totals.get(f"{prefix}gaps") == site_count:  # no site stands out, and round 1 warns of the total
-                sites.pop("gaps")
+            if totals.get(f"{prefix}missing") == site_count:  # no site stands out, and round 1 warns of the total
+                sites.pop("missing")
             uneven = list(rules.uneven_arms(outcome, rules.pooled_arms(position, outcome, totals)))
             for line in (*_gap_warnings(selection, outcome, uneven, sites), *_cause_warnings(selection, sites)):
                 warnings.setdefault(line, in_model(outcome.model, line))
@@ -168,7 +168,7 @@ def _gap_warnings(
             yield problem
         elif where := shortened(sites.get(f"{position}/uneven", ()), 5):
             yield f"{where}: {problem}"
-    if where := shortened(sites.get("gaps", ()), 5):
+    if where := shortened(sites.get("missing", ()), 5):
         yield f"{where}: {name} is missing in more than {MANY_GAPS:.0%} of the rows there; {_LEFT_OUT}"
 
 

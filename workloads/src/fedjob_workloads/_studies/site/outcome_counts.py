@@ -79,7 +79,7 @@ class _Counter:
         yield from (f"{position}/uneven" for position in rules.uneven_arms(outcome, arms))
         is_wider_than_subset = self._is_in_project and self._selection.parameters.subset  # others may need no outcome
         if not is_wider_than_subset and rules.has_many_gaps(self._tally(self._has_gap, among=self._is_compared)):
-            yield "gaps"
+            yield "missing"
         for cause, rows in self._causes():
             tally = self._tally(rows, among=~self._has_gap)
             yield from (f"{cause}/{flag}" for flag in rules.cause_flags(tally, self._min_cell))
