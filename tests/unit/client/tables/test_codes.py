@@ -56,7 +56,12 @@ def surveyed(folder, tables, study=None, *, is_masked=False, model="logistic", l
         data = {"name": "table", "path": str(write_table(folder / f"{at}.csv", table)), "parameters": parameters}
         config = a_config(model={"name": model}, data=data, privacy=privacy)
         own = TableTrainer(config, SimpleNamespace(shared_data=None, is_member=False), None, limits, study)
-        sites.append(SimpleNamespace(summary=own.summary, summary_sums=own.figures, has_noise=False, tell_owner=print))
+        methods = {
+            "summary": own.summary,
+            "summary_sums": own.figures,
+            "blinded_columns": own.site.blinded_columns.copy,
+        }
+        sites.append(SimpleNamespace(**methods, has_noise=False, tell_owner=print))
 
     def answers(question):
         return [SurveyedSite(client=at, name=f"s{at}", summary=site.summary(question)) for at, site in enumerate(sites)]
