@@ -2459,7 +2459,7 @@ spec:
               warnings:
                 description: 'Warnings about the result: one of each kind, and those of a study.'
                 type: array
-                maxItems: 36
+                maxItems: 48
                 items:
                   description: A way in which the result differs from what the manifest suggests.
                   type: object

@@ -13,7 +13,6 @@ metadata:
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/instance: fedjob
     pod-security.kubernetes.io/enforce: restricted
-
 ---
 # Source: fedjob/templates/networkpolicy.yaml
 # The operator accepts probes from any address, and requests for metrics from the monitoring namespace.
@@ -42,7 +41,6 @@ spec:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
-
 ---
 # Source: fedjob/templates/serviceaccount.yaml
 apiVersion: v1
@@ -59,7 +57,6 @@ metadata:
     app.kubernetes.io/instance: fedjob
 # Mounted into the operator's pod by its own spec, and into no other.
 automountServiceAccountToken: false
-
 ---
 # Source: fedjob/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -3718,7 +3715,7 @@ spec:
                   - round
                   - message
                   type: object
-                maxItems: 36
+                maxItems: 48
                 type: array
                 x-kubernetes-list-type: atomic
             type: object
@@ -4516,7 +4513,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -4660,7 +4656,6 @@ rules:
 - apiGroups: [fedjob.dev]
   resources: [federations/status]
   verbs: [get]
-
 ---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -4679,7 +4674,6 @@ subjects:
 - kind: ServiceAccount
   name: fedjob-operator
   namespace: fedjob-system
-
 ---
 # Source: fedjob/templates/rbac.yaml
 # In the operator's namespace: the Lease, and the Secret with the key for the credentials of jobs.
@@ -4751,7 +4745,6 @@ spec:
     app.kubernetes.io/instance: fedjob
   ports:
   - {name: metrics, port: 9090, targetPort: metrics, protocol: TCP}
-
 ---
 # Source: fedjob/templates/deployment.yaml
 apiVersion: apps/v1
@@ -4846,7 +4839,6 @@ spec:
         emptyDir: {sizeLimit: 64Mi}
       - name: home
         emptyDir: {sizeLimit: 64Mi}
-
 ---
 # Source: fedjob/templates/userroles.yaml
 # Users who may view, edit or administer a namespace may do the same with its FederatedJobs and Federations. Users who can create

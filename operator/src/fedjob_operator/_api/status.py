@@ -38,7 +38,7 @@ MAX_RECENT_ROUNDS = 10
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_RESTARTED = 1000
-MAX_WARNINGS = 36
+MAX_WARNINGS = 48
 MAX_ENDED_PODS = 1000
 MAX_STOPPED_PODS = 5
 MAX_RESULTS_ORDINAL = 999_999
