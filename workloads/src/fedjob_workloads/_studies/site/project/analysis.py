@@ -29,7 +29,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
-from fedjob_workloads._studies.site.project import columns, counted_pairs, form, language, lists, parts
+from fedjob_workloads._studies.site.project import columns, counted_pairs, form, language, lists, padding, parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.gaps import Gaps, gaps_of
@@ -171,7 +171,8 @@ class StudyAnalysis(Analysis):
 def _counted(fit: Submission, study: CodedStudy) -> Iterator[Submission]:
     """Yield the groups that a fit counts. Those of different rows are judged apart, since no total compares them."""
     in_analysed_rows = _figures(study, [counted_pairs.in_analysed_rows])
-    for figures in (in_analysed_rows, *counted_pairs.beyond_subset(study)):
+    unpadded = _figures(study, [padding.unpadded_groups])
+    for figures in (in_analysed_rows, unpadded, *counted_pairs.beyond_subset(study)):
         if figures:
             yield Submission(
                 is_pooled=fit.is_pooled,
