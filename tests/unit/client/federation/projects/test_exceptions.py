@@ -20,7 +20,7 @@ def test_it_replaces_the_general_outputs(approved, formula, lines):
     screen = approved.show()
     for line in lines:
         assert line in screen
-    assert "What leaves this site" not in screen
+    assert screen.index("What it would show of your patients") < screen.index("What leaves this site")
     assert approved.audit() == logged
     assert approved.answer() == "AwaitingApproval: a person has to approve the exception"
 

@@ -21,7 +21,6 @@ from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
 
-WHAT_LEAVES: Final = "What leaves this site"
 _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own statistics.",
     Allowance.UNEQUAL_WEIGHTS: "Sites may have different weights. A total can then show small values of this site.",
@@ -34,7 +33,7 @@ def described(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -
     sections = section("What it computes", computation_lines(analysis, policy, mandate))
     sections += section("With whom", _partners(analysis))
     if mandate is not None:
-        sections += section(WHAT_LEAVES, _sent(analysis, policy))
+        sections += section("What leaves this site", _sent(analysis, policy))
         sections += section("How that is protected", _protection(policy, mandate))
     return sections
 

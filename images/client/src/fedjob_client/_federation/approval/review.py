@@ -19,7 +19,6 @@ from fedjob_client._federation.approval.assessment import Assessment, assess, if
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
 from fedjob_client._federation.approval.description import (
-    WHAT_LEAVES,
     changes,
     described,
     exception_lines,
@@ -378,7 +377,7 @@ class Review:
     def _with_exception_facts(
         self, sections: list[Section], record: JobRecord, policy: SitePolicy, mandate: Mandate
     ) -> list[Section]:
-        """Put the rules that an exception waives, and the site's own groups, in place of the general outputs."""
+        """Put the rules that an exception waives, and the site's own groups, before the list of outputs."""
         prepare_environment(os.environ)  # has to come before NumPy is imported
         from fedjob_client._federation.approval.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
 
@@ -394,8 +393,7 @@ class Review:
             "Which rules on its form it breaks, in the words for the researcher", rules, needs_attention=True
         )
         request, *others = sections
-        is_replaced = bool(groups) and not runs_foreign_code(mandate.analysis)
-        return [request, *facts, *(part for part in others if not (is_replaced and part.title == WHAT_LEAVES))]
+        return [request, *facts, *others]
 
     def _differences(self, record: JobRecord, prospect: Assessment) -> list[Section]:
         """Return the section on what has changed since the job's last approval, if anything has."""

@@ -43,8 +43,8 @@ def _built_in(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     yield "What runs: the job brings no code."
     model = "a model trained on your data, and " if config.traits.trains else ""
     is_exception = mandate.project is not None and mandate.project.is_exception
-    details = "They may be about single patients." if is_exception else "The full list is below."
-    yield f"What leaves: {model}statistics such as counts and sums, but no rows. {details}"
+    details = " They may be about single patients." if is_exception else ""
+    yield f"What leaves: {model}statistics such as counts and sums, but no rows.{details} The full list is below."
     if secure_aggregation(config.privacy):
         yield "Who sees it: the coordinator, who gets the sums as totals over the sites (secure aggregation)."
         yield "  The other sites get pooled statistics, the final model and the report."
