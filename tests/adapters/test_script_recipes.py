@@ -87,6 +87,8 @@ def test_a_recipe_equals_plain_fedavg(library, mark, tmp_path, monkeypatch):
     monkeypatch.setenv("KERAS_BACKEND", "torch")
     pytest.importorskip(library)
     (code,) = [block for block in blocks(GUIDE, "python") if mark in block]
+    # Importing Keras may draw random numbers, which the plain loop in this process would not.
+    code = code.replace("import keras\n", "import keras\nkeras.utils.set_random_seed(1)\n")
     (tmp_path / "train.py").write_text(code, encoding="utf-8")
     write_data(tmp_path)
     assert fedjob("train.py", cwd=tmp_path, program=sys.executable).returncode == 0
