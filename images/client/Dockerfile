@@ -33,6 +33,8 @@ RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation
 
 # All but our programs and their version, so that layers of libraries above it outlast a change of either.
 FROM ${BASE} AS runtime
+# The official images lack the standard library's bytecode, and pods cannot write it, so each start would compile it.
+RUN python3 -m compileall -q -x '/(site-packages|tests?)/' "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')"
 # Any user id may write to these folders, as to /tmp. A new Docker volume or tmpfs takes the mode of its folder.
 RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'fedjob:x:10001:' >> /etc/group \

@@ -14,6 +14,8 @@ RUN python3 -m venv /build/tools \
     && RATTLER_CACHE_DIR=/build/cache /build/tools/bin/python conda_packages.py install requirements/image-client-torch-cpu.conda /opt/fedjob \
     && if [ -e /etc/ssl/certs/ca-certificates.crt ]; then ln -sf /etc/ssl/certs/ca-certificates.crt /opt/fedjob/ssl/cert.pem; fi \
     && rm -rf /build/cache
+# Pods cannot write bytecode, so each start would compile the standard library.
+RUN /opt/fedjob/bin/python -m compileall -q -x '/(site-packages|tests?)/' "$(/opt/fedjob/bin/python -c 'import os; print(os.path.dirname(os.__file__))')"
 COPY requirements/image-client-torch-cpu.txt requirements/
 RUN /opt/fedjob/bin/pip install --quiet --no-deps --require-hashes -r requirements/image-client-torch-cpu.txt \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} +

@@ -98,8 +98,16 @@ def test_libraries_are_pruned_before_the_runtime_stage_copies_them(image):
 
 @each_image
 def test_any_user_can_write_to_the_folders_of_the_default_user(image):
-    (setup,) = (argument for name, argument in runtime_stage(image) if name == "RUN")
+    (setup,) = (argument for name, argument in runtime_stage(image) if name == "RUN" and "mkdir" in argument)
     assert re.search(r"chown 10001:10001 (/home/fedjob[^&]*) && chmod 1777 \1$", setup)
+
+
+@each_image
+def test_the_standard_library_is_compiled_in_an_early_layer(image):
+    has_own_python = image == "client-torch-cpu"
+    steps = stages(image)["packages"] if has_own_python else runtime_stage(image)[:2]
+    python = "/opt/fedjob/bin/python" if has_own_python else "python3"
+    assert any(argument.startswith(f"{python} -m compileall") and "os.__file__" in argument for _, argument in steps)
 
 
 def test_the_default_target_is_the_client_for_the_cpu():
@@ -142,7 +150,8 @@ def test_the_torch_image_has_the_tested_pytorch_below_our_programs():
 
 def test_the_image_without_cuda_runs_like_the_client():
     def settings(image):
-        words = [(name, word) for name, text in runtime_stage(image) if name != "LABEL" for word in text.split()]
+        steps = [(name, text) for name, text in runtime_stage(image) if name != "LABEL" and "compileall" not in text]
+        words = [(name, word) for name, text in steps for word in text.split()]
         return [(name, word) for name, word in words if name != "FROM" and "nvidia" not in word.lower()]
 
     assert settings("client-torch-cpu") == settings("client")
