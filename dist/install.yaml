@@ -2373,6 +2373,72 @@ spec:
                     maximum: 1000000
                     minimum: 0
                     type: integer
+                  progress:
+                    description: Each client's device, step and loss, once the attempt
+                      has lasted 30 seconds.
+                    properties:
+                      clients:
+                        description: The first 32 of them, by index. Of the clients
+                          that share a pod, only the one that is training.
+                        items:
+                          description: The training of one client. A figure is unset
+                            if the trainer, the site or the job's privacy does not
+                            tell it.
+                          properties:
+                            client:
+                              description: Index of the client.
+                              maximum: 9999
+                              minimum: 0
+                              type: integer
+                            device:
+                              description: cpu or gpu.
+                              maxLength: 1024
+                              type: string
+                            epoch:
+                              description: Finished epochs of this round.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                            epochs:
+                              description: Planned epochs of this round.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                            loss:
+                              description: A recent training loss; unset also if it
+                                is not finite.
+                              type: number
+                            state:
+                              description: Fetching (the model), Training or Uploading.
+                              maxLength: 1024
+                              type: string
+                            step:
+                              description: Steps of the optimizer in this round so
+                                far.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                            steps:
+                              description: Planned steps of this round.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                          required:
+                          - client
+                          - state
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      observedAt:
+                        description: Time of the figures. They are renewed at most
+                          every 30 seconds.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - observedAt
+                    type: object
                   repeats:
                     description: Number of repetitions with the same participants
                       because a trainer or its data failed.

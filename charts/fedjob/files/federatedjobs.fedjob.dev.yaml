@@ -1869,6 +1869,67 @@ spec:
                         x-kubernetes-list-type: atomic
                     required:
                     - since
+                  progress:
+                    description: Each client's device, step and loss, once the attempt has lasted 30 seconds.
+                    type: object
+                    properties:
+                      observedAt:
+                        description: Time of the figures. They are renewed at most every 30 seconds.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      clients:
+                        description: The first 32 of them, by index. Of the clients that share a pod, only the one that is
+                          training.
+                        type: array
+                        maxItems: 32
+                        items:
+                          description: The training of one client. A figure is unset if the trainer, the site or the job's
+                            privacy does not tell it.
+                          type: object
+                          properties:
+                            client:
+                              description: Index of the client.
+                              type: integer
+                              minimum: 0
+                              maximum: 9999
+                            state:
+                              description: Fetching (the model), Training or Uploading.
+                              type: string
+                              maxLength: 1024
+                            device:
+                              description: cpu or gpu.
+                              type: string
+                              maxLength: 1024
+                            step:
+                              description: Steps of the optimizer in this round so far.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            steps:
+                              description: Planned steps of this round.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            epoch:
+                              description: Finished epochs of this round.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            epochs:
+                              description: Planned epochs of this round.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            loss:
+                              description: A recent training loss; unset also if it is not finite.
+                              type: number
+                          required:
+                          - client
+                          - state
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - observedAt
                 required:
                 - number
               failedAttempts:

@@ -46,6 +46,8 @@ MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
 MAX_JUDGEMENTS = 10
 """Maximum number of judgements in a row of `status.recentRounds`."""
+MAX_PROGRESS_CLIENTS = 32
+"""Maximum number of clients in `status.currentRound.progress`."""
 _SpecRecord = Annotated[str, Field(max_length=1 << 20), AfterValidator(checked_record)]
 
 
@@ -78,6 +80,36 @@ class Turns(Answer):
     """Indices of the clients that did not start or answer in time, ascending."""
 
 
+class ClientProgress(Answer):
+    """The training of one client. A figure is unset if the trainer, the site or the job's privacy does not tell it."""
+
+    client: Index
+    """Index of the client."""
+    state: Text
+    """Fetching (the model), Training or Uploading."""
+    device: Text | None = None
+    """cpu or gpu."""
+    step: Counter | None = None
+    """Steps of the optimizer in this round so far."""
+    steps: Counter | None = None
+    """Planned steps of this round."""
+    epoch: Counter | None = None
+    """Finished epochs of this round."""
+    epochs: Counter | None = None
+    """Planned epochs of this round."""
+    loss: Number | None = None
+    """A recent training loss; unset also if it is not finite."""
+
+
+class RoundProgress(Answer):
+    """The participants of a long round that have not reported yet."""
+
+    observed_at: Time
+    """Time of the figures. They are renewed at most every 30 seconds."""
+    clients: tuple[ClientProgress, ...] = Field(default=(), max_length=MAX_PROGRESS_CLIENTS)
+    """The first 32 of them, by index. Of the clients that share a pod, only the one that is training."""
+
+
 class CurrentRound(Answer):
     """The current round. The operator records it here before it calls the aggregator or the clients."""
 
@@ -105,6 +137,8 @@ class CurrentRound(Answer):
     """Number of verified reports."""
     turns: Turns | None = None
     """With clientPods PerRound: the progress of the survey, or of the evaluation by clients."""
+    progress: RoundProgress | None = Field(default=None, exclude_if=is_absent)
+    """Each client's device, step and loss, once the attempt has lasted 30 seconds."""
 
 
 class JudgedClient(Answer):
