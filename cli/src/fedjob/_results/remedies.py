@@ -56,7 +56,9 @@ _REFUSALS: Final = {
     r"ValidatingAdmissionPolicy '(\S+)'": "Change `template` as the policy {0} demands, or ask its owner.",
     r'failed calling webhook "(\S+)"': "Ask an administrator to repair the webhook {0}. The operator keeps trying.",
     r"failed quota: (\S+): must specify": (
-        "Set the resources that the quota {0} demands on each container in `template`."
+        "Ask an administrator to set the resources that the quota {0} demands in the chart's `jobs.client.resources` "
+        "and `jobs.aggregator.resources`, or in a LimitRange. For this job alone, and for a container of your own, "
+        "set them in a `template` for each role."
     ),
     r"\[(\S+)\]\.securityContext\.(?:allowPrivilegeEscalation|capabilities\.drop) must": (
         "In `template`, give the container {0} "

@@ -35,6 +35,7 @@ from fedjob_operator._adapters.kube.kueue import shape_problem
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import pod_uid
+from fedjob_operator._adapters.kube.quotas import unmet_quota
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
@@ -204,8 +205,8 @@ class KubePods:
         self._namespace_settings = None
         settings = await self._settings_in_namespace()
         dry_runs = [self._dry_run(job, where, action, settings) for where, action in _samples(job)]
-        answers = await asyncio.gather(*dry_runs)
-        problem = next((answer for answer in answers if answer), None)
+        refusals = [answer for answer in await asyncio.gather(*dry_runs) if answer]
+        problem = unmet_quota(refusals) or next(iter(refusals), None)
         problem = problem or await shape_problem(self.api, job, settings)
         check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
         is_new = not job.status.volume and not job.status.start_time
@@ -303,17 +304,24 @@ class KubePods:
 
 def _samples(job: FederatedJob) -> list[tuple[str, CreatePod]]:
     """Return one pod of each kind with the part of the spec that defines it."""
-    samples = [("spec.aggregator.template", CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0))]
+    spec = job.spec
+    samples = [(_field("spec.aggregator", spec.aggregator), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0))]
     for entry in job.status.layout:
         position = next(number for number, group in enumerate(job.spec.client_groups) if group.name == entry.group)
         if entry.count and job.spec.client_groups[position].external is None:
             action = CreatePod(role=PodRole.CLIENT, index=entry.first, ordinal=0)
-            samples.append((f"spec.clientGroups[{position}].template", action))
+            samples.append((_field(f"spec.clientGroups[{position}]", spec.client_groups[position]), action))
     if needs_evaluator(job):
-        samples.append(("spec.evaluation.template", CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)))
+        action = CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)
+        samples.append((_field("spec.evaluation", spec.evaluation), action))
     if destination_of(job.spec, on_cluster=True):
-        samples.append(("spec.results.template", CreatePod(role=PodRole.RESULTS, index=0, ordinal=0)))
+        samples.append((_field("spec.results", spec.results), CreatePod(role=PodRole.RESULTS, index=0, ordinal=0)))
     return samples
+
+
+def _field(path: str, section: object) -> str:
+    """Return the field to blame for a refused pod: the template of its section, if the manifest has one."""
+    return f"{path}.template" if getattr(section, "template", None) else path
 
 
 def _has_rounds(status: FederatedJobStatus) -> bool:

@@ -308,3 +308,21 @@ async def test_servers_cannot_use_a_disallowed_service_account(api):
         await job_pods.serve(serving(1, evaluation=evaluation))
     assert caught.value.code == Reason.INVALID_POD_TEMPLATE
     assert made(api) == []
+
+
+async def test_a_quota_on_limits_names_every_role_and_the_values_of_the_chart(api, job_pods):
+    for names in ("aggregator", "client", "client,proxy", "client"):
+        demands = f"limits.cpu for: {names}; limits.memory for: {names}"
+        api.fail("dry-run", refused(f'pods "p" is forbidden: failed quota: small: must specify {demands}'))
+    check = await job_pods.pods.check(job(clientGroups=TWO_GROUPS, evaluation={"modes": ["Evaluator"]}))
+    assert check.problem == (
+        "failed quota: small: must specify limits.cpu, limits.memory for the pods of spec.aggregator (container "
+        "aggregator), spec.clientGroups[0] (container client), spec.clientGroups[1] (container client, proxy), "
+        "spec.evaluation (container client); the chart sets them for fedjob's containers in "
+        "jobs.aggregator.resources and jobs.client.resources"
+    )
+
+
+async def test_a_refusal_blames_no_template_that_the_manifest_lacks(api, job_pods):
+    api.fail("dry-run", refused("a webhook says no"))
+    assert (await job_pods.pods.check(job())).problem == "spec.aggregator: a webhook says no"
