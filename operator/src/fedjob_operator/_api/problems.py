@@ -14,6 +14,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 from typing_extensions import override
 
+from fedjob_operator._api.habits import habit_hint
 from fedjob_operator._api.types import (
     CONTROLLER_PATTERN,
     DNS_1035,
@@ -148,11 +149,17 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
     location = details["loc"]
     if details["type"] == "extra_forbidden":
         name = str(location[-1])
-        hint = suggestion(name, _names_at(model, location[:-1]))
         spec = field_model(model, "spec")
+        is_job = spec is not None and "clientGroups" in field_names(spec)
+        if is_job and (habit := habit_hint(path_of(location[:-1]), name)):
+            return Problem(path_of(location), f"{UNKNOWN}; {habit}")
+        hint = suggestion(name, _names_at(model, location[:-1]))
         if not hint and spec is not None and (elsewhere := nearest_field(name, spec, "spec")):
             hint = f"; did you mean {elsewhere}?"
         return Problem(path_of(location), UNKNOWN + hint)
+    if location == ("metadata", "name") and details["type"] == "missing" and "generateName" in details["input"]:
+        advice = "only `kubectl create` uses metadata.generateName, so give a name, as with --set metadata.name=NAME"
+        return Problem(path_of(location), f"missing; {advice}")
     return Problem(path_of(location), _message(details))
 
 

@@ -149,13 +149,32 @@ def yaml_errors(text: str) -> Iterator[None]:
         raise YamlError(f"line {line}: character U+{ord(text[error.position]):04X} is not allowed") from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        problem = error.problem or error.context
-        if error.problem == _TAB:
-            problem = "a tab cannot indent; use spaces"
+        problem = _in_plain_words(error, text)
         if no_break_space := re.search(r"(?m)(^ *-?|:)\xa0", text):
             line = text.count("\n", 0, no_break_space.end()) + 1
             problem = f"{problem}; line {line} has a no-break space, replace it by a space"
         raise YamlError(f"line {mark.line + 1 if mark else 1}: {problem}") from None
+
+
+def _in_plain_words(error: yaml.MarkedYAMLError, text: str) -> str | None:
+    """Return the problem of an error; for a mistake in indentation, without the parser's terms."""
+    problem = error.problem or error.context
+    mark = error.problem_mark
+    if problem is None or mark is None:
+        return problem
+    if problem == _TAB:
+        return "a tab cannot indent; use spaces"
+    before = text[mark.index - mark.column : mark.index]
+    if problem == "mapping values are not allowed here":
+        if ": " in before:
+            return "the value has a colon; put it in quotes, or begin a new line for each key"
+        return "this key is indented too far, or the line above lacks a colon and a space after its key"
+    if problem == "could not find expected ':'" and error.context_mark:
+        return f"line {error.context_mark.line + 1} lacks a colon and a space after its key, or is indented too little"
+    if problem.startswith(("expected <block end>", "expected '<document start>'")) and not before.strip():
+        advice = "indent the keys of one mapping alike, and also the dashes of one list"
+        return f"the indentation of {mark.column} does not fit the lines above; {advice}"
+    return problem
 
 
 def _value(node: yaml.Node) -> JsonValue:
