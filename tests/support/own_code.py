@@ -1,5 +1,6 @@
 """A project with a NumPy trainer, which imports a module beside it and reads a file of settings."""
 
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,21 @@ def write_files(folder: Path, files: dict[str, str]) -> None:
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
+
+
+def git(folder: Path, *arguments: str) -> str:
+    """Run git in a folder, and return its output."""
+    settings = ("-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "commit.gpgSign=false")
+    return subprocess.run(["git", *settings, *arguments], cwd=folder, capture_output=True, text=True, check=True).stdout
+
+
+def commit_files(folder: Path, files: dict[str, str]) -> str:
+    """Write texts into a repository, which may be new, commit all its files, and return the commit's hash."""
+    write_files(folder, files)
+    git(folder, "init")
+    git(folder, "add", "--all", "--force")
+    git(folder, "commit", "--message=a")
+    return git(folder, "rev-parse", "HEAD").strip()
 
 
 def a_project(folder: Path, **spec: Any) -> Path:

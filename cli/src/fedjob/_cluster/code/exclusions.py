@@ -57,6 +57,7 @@ class Why(StrEnum):
     IGNORED = "in .gitignore"
     NOTEBOOK = "notebook"
     DATA = "data"
+    UNTRACKED = "not tracked by Git"
     UNUSED = "not used by the trainer"
 
 
@@ -119,6 +120,13 @@ class Exclusions:
         if is_job_data or path.suffix not in SETTINGS or path.stat().st_size > MAX_SETTINGS_BYTES:
             return Why.DATA
         return None
+
+    def allows_unasked(self, path: Path) -> bool:
+        """Return whether a file may go although nothing names it. Even code is then judged by its folders."""
+        target = path.resolve()
+        if not target.is_relative_to(self._folder) or any(map(target.is_relative_to, self._data)):
+            return False
+        return not any(self.reason(step) for step in (path.parent, target.parent) if step != self._folder)
 
     def is_private(self, path: Path) -> bool:
         """Return whether a path leads to an invitation, or to the keys or records of a federation."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob._cluster.client import Cluster
-from fedjob._cluster.code.config_map import Archive
+from fedjob._cluster.code.config_map import Archive, continued_digest
 from fedjob._cluster.code.exclusions import Why
 from fedjob._cluster.code.images import (
     Image,
@@ -27,6 +27,7 @@ from fedjob._cluster.code.images import (
 from fedjob._cluster.code.script_reading import script_use
 from fedjob._cluster.code.selection import Selection, module_paths
 from fedjob._cluster.code.state import declares_state
+from fedjob._cluster.code.tracked import tracked_files
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
@@ -37,17 +38,20 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._registry.references import is_script, module_of
-from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
+from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, digest_of, pack
 from fedjob_protocol._user_code.imports import ImportCertainty
 from fedjob_protocol._user_code.settings import dockerfile, entry_modules
 
 SHOWN: Final = 8
 """Files that are named for each reason to leave them out."""
+MAX_LIST_BYTES: Final = 128 << 10
+"""Limit of all paths of an archive with tracked files. They go into an annotation, and all annotations have 256 KiB."""
 _ON_TORCH: Final = frozenset(
     {"accelerate", "lightning", "monai", "nnunetv2", "peft", "pytorch_lightning", "timm", "torchvision"}
-    | {"transformers", "trl"}
+    | {"hydra", "transformers", "trl"}
 )
-"""Libraries with which a script trains on PyTorch, perhaps without importing that itself."""
+"""Libraries with which a script trains on PyTorch, perhaps without importing that itself. Under Hydra, the settings
+name the modules that do."""
 _SETTINGS_IN_ARGUMENTS: Final = (".cfg", ".ini", ".toml", ".yaml", ".yml")
 """The files that are sent because an argument names them. JSON and text there are as likely to be a site's data."""
 
@@ -130,8 +134,12 @@ def archive_for(
         chart_image = default_image(cluster, has_torch=True)
     _check_libraries(checked, chart_image)
     _warn_without_torch(job, code, sent, include)
-    _describe(selection, code, len(content), has_sites=bool(for_sites))
-    _warn_of_arguments(sent, selection, code)
+    whole = selection
+    # A claim can only be continued with the same archive, and earlier releases sent no tracked files.
+    if digest_of(content) != continued_digest(cluster, job):
+        whole, content = _with_tracked(selection, content, code, has_sites=bool(for_sites))
+    _describe(whole, code, len(content), has_sites=bool(for_sites))
+    _warn_of_arguments(sent, whole, code)
     if is_fallback:
         whose = "group's" if has_stock_name else "chart's"
         inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")
@@ -142,7 +150,7 @@ def archive_for(
         "fallback": is_fallback,
     }
     has_state = job.spec.client_state is None and _keeps_state(job, groups, selection, code)
-    return Archive(content, sorted(selection.files), fields, has_state)
+    return Archive(content, sorted(whole.files), fields, has_state)
 
 
 def _keeps_state(job: FederatedJob, groups: list[str], selection: Selection, code: Code) -> bool:
@@ -184,6 +192,7 @@ def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -
         content = _packed(selection)
     except UsageError as error:
         raise UsageError(f"{error.message}; send less, or ask the sites to install and list your classes") from None
+    selection, content = _with_tracked(selection, content, code, has_sites=True)
     _describe(selection, code, len(content), has_sites=True)
     _warn_of_arguments(trainers, selection, code)
     return content
@@ -355,6 +364,17 @@ def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer],
 
 
 def _packed(selection: Selection) -> bytes:
+    content, excess = _within_limits(selection)
+    if excess:
+        copies = {name.partition("/")[0] for name in selection.sizes}
+        raise UsageError(
+            f"the code has {excess}", remedy=_recipe(_libraries(selection, ImportCertainty.LIKELY), copies)
+        )
+    return content
+
+
+def _within_limits(selection: Selection) -> tuple[bytes, str | None]:
+    """Return the archive of a selection, or else the limit that it exceeds."""
     sizes = selection.sizes
     if len(sizes) > MAX_FILES:
         excess = f"{len(sizes)} files, but the limit is {MAX_FILES}"
@@ -363,10 +383,25 @@ def _packed(selection: Selection) -> bytes:
     elif len(content := pack(selection.files)) > MAX_ARCHIVE_BYTES:
         excess = f"{len(content):,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}"
     else:
-        return content
+        return content, None
     largest = ", ".join(f"{name} ({sizes[name]:,})" for name in sorted(sizes, key=lambda name: -sizes[name])[:3])
-    remedy = _recipe(_libraries(selection, ImportCertainty.LIKELY), {name.partition("/")[0] for name in sizes})
-    raise UsageError(f"the code has {excess}; the largest files are {largest}", remedy=remedy)
+    return b"", f"{excess}; the largest files are {largest}"
+
+
+def _with_tracked(selection: Selection, content: bytes, code: Code, *, has_sites: bool) -> tuple[Selection, bytes]:
+    """Add the source and settings that Git tracks to a selection and its archive, if they all fit."""
+    if not (tracked := tracked_files(code.folder)):
+        return selection, content
+    with file_errors(code.folder):
+        whole = selection.with_tracked(tracked, for_sites=has_sites)
+    whole_content, excess = _within_limits(whole)
+    if not excess and len("\n".join(whole.files).encode()) > MAX_LIST_BYTES:
+        excess = f"paths of more than {MAX_LIST_BYTES:,} bytes"
+    if not excess:
+        return whole, whole_content
+    effect = f"So only the files that the trainer imports or names are sent; add others with {option('--include')}"
+    warn(f"warning: the source and settings that Git tracks do not fit: they have at least {excess}. {effect}")
+    return selection, content
 
 
 def _describe(selection: Selection, code: Code, size: int, *, has_sites: bool = False) -> None:

@@ -3,22 +3,28 @@
 So the size of the folder around the trainer does not matter. The *need* of a file says how surely it is imported. A
 *spare* file, such as another module of a package, may be left out silently; leaving out any other is an error. A *cell*
 is a module that was generated from a notebook and is not on disk. *Settings* are small files such as YAML, which are
-sent if a string in the code or the manifest names them.
+sent if a string in the code or the manifest names them. `Selection.with_tracked` adds the rest of a Git project.
 """
 
+import copy
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
+from typing import Self
 
 from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, is_invitation, secret_line
+from fedjob._cluster.code.tracked import is_manifest, is_marker, is_source_or_setting
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
-from fedjob_protocol._user_code.archive import MAX_UNPACKED_BYTES
+from fedjob_protocol._user_code.archive import MAX_FILES, MAX_UNPACKED_BYTES
 from fedjob_protocol._user_code.imports import ImportCertainty, references
 
 _WORTH_A_WARNING = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
+_DOTTED_NAME = re.compile(r"\b[A-Za-z_]\w{0,60}(?:\.\w{1,60}){1,9}", re.ASCII)
+_NOT_PORTABLE = re.compile(r"[\\:]|[. ]/")
+"""A site refuses an archive with such a path."""
 
 
 def module_paths(code: Code, name: str) -> list[Path]:
@@ -48,6 +54,7 @@ class Selection:
         data: Paths of the job's data.
         scripts: The relative paths of the scripts that pods run. Their imports are also sought beside them.
         stays_here: The files are only read, so Python files are not left out for their secrets or their place.
+        spare: Names that may be those of further modules.
 
     Raises:
         UsageError: If an imported module is invalid or would be left out, or a pattern matches nothing.
@@ -63,6 +70,7 @@ class Selection:
         *,
         scripts: Iterable[str] = (),
         stays_here: bool = False,
+        spare: Iterable[str] = (),
     ) -> None:
         self.files: dict[str, bytes] = {}
         self.sizes: dict[str, int] = {}
@@ -84,28 +92,92 @@ class Selection:
         self._queue += [(script, ImportCertainty.CERTAIN) for script in self._scripts]
         for module in modules:
             self._import(module, ImportCertainty.CERTAIN)
+        for module in spare:
+            self._import(module, ImportCertainty.SPARE)
         while self._queue:
             self._visit(*self._queue.pop())
-        names = {part for text in self._texts for part in text.split("/")}
-        self._add_settings(code.folder, names)
-        file_names = names - {""}  # a folder that is left out ends in a slash, so its last part is empty
-        self.missed = [
+        self._names = {part for text in self._texts for part in text.split("/")}
+        self._add_settings(code.folder, self._names)
+
+    def with_tracked(self, tracked: Collection[str], *, for_sites: bool = False) -> Self:
+        """Return a selection that also has the source and settings among some relative paths, which Git tracks.
+
+        A site refuses code with a module that would hide one of its own, such as an unused ``test.py``. So an archive
+        ``for_sites`` gains only the modules that the settings name, with their imports.
+        """
+        wider = copy.copy(self)
+        wider.files = dict(self.files)
+        wider.sizes = dict(self.sizes)
+        wider.left_out = {name: why for name, why in self.left_out.items() if why is not Why.UNUSED}
+        wider._add_tracked(set(tracked), for_sites=for_sites)  # noqa: SLF001 - a copy of self
+        return wider
+
+    def _add_tracked(self, tracked: set[str], *, for_sites: bool) -> None:
+        taken = {name.casefold() for name in self.sizes}
+        for name in sorted(tracked):
+            is_portable = name.casefold() not in taken and not _NOT_PORTABLE.search(name)
+            if is_portable and not (for_sites and name.endswith(".py")) and len(self.sizes) <= MAX_FILES:
+                self._add_unasked(name, tracked)
+            if name in self.sizes:
+                taken.add(name.casefold())
+        if for_sites:
+            self._add_named_modules(tracked)
+        self.left_out = {name: why for name, why in self.left_out.items() if name not in self.sizes}
+        self._add_settings(self._code.folder, names=set())  # only records the rest
+        for name, why in self.left_out.items():
+            if why is Why.UNUSED and name not in tracked and is_source_or_setting(name):
+                self.left_out[name] = Why.UNTRACKED
+
+    def _add_unasked(self, name: str, tracked: set[str]) -> None:
+        """Add a tracked file that nothing names, if it is source, a setting or a marker."""
+        path = self._code.folder / name
+        is_candidate = is_source_or_setting(name) or path.name.startswith(".")
+        if not is_candidate or not path.is_file() or not os.access(path, os.R_OK):
+            return
+        if not self._rules.allows_unasked(path):
+            return
+        target = path.resolve()
+        if target != path:  # a link must not bring a file that could not go itself
+            is_tracked = self._name(target) in tracked and is_source_or_setting(self._name(target))
+            if not is_tracked or self._rules.reason(target):
+                return
+        why = self._rules.reason(path)
+        if why is Why.DATA and is_marker(path) and secret_line(path, content := path.read_bytes()) is None:
+            self.files[name] = content
+            self.sizes[name] = len(content)
+        elif why is None and is_source_or_setting(name) and not is_manifest(path):
+            self._add(path, ImportCertainty.SPARE)
+
+    def _add_named_modules(self, tracked: set[str]) -> None:
+        """Add the tracked modules that the settings name, as in ``_target_: nets.small.Net``, and their imports."""
+        settings = [content for name, content in self.files.items() if not name.endswith(".py")]
+        names = {name for content in settings for name in _DOTTED_NAME.findall(content.decode(errors="replace"))}
+        modules = {name for name in names if not name.endswith(".py")}
+        reached = Selection(self._code, (), scripts=map(self._name, self._scripts), stays_here=True, spare=modules)
+        for name in sorted(tracked.intersection(reached.sizes)):
+            if name.endswith(".py") and not _NOT_PORTABLE.search(name):
+                self._add_unasked(name, tracked)
+
+    @property
+    def missed(self) -> list[str]:
+        """The files and folders that are left out although the code names them."""
+        file_names = self._names - {""}  # a folder that is left out ends in a slash, so its last part is empty
+        files = [
             name
             for name, why in self.left_out.items()
             if name.rpartition("/")[2] in file_names and why in _WORTH_A_WARNING
         ]
-        """Files that are left out although the code names them."""
-        if self._scripts:  # these usually open their data by a relative path
-            self.missed += self._missed_folders()
+        # Scripts usually open their data by a relative path.
+        return files + self._missed_folders(files) if self._scripts else files
 
-    def _missed_folders(self) -> list[str]:
+    def _missed_folders(self, missed_files: list[str]) -> list[str]:
         """Return the folders with which a string of the code begins, and from which nothing is sent."""
         named = {f"{text.removeprefix('./').partition('/')[0]}/" for text in self._texts}
         not_inputs = (Why.RUNS, Why.ENVIRONMENT)
         unsent = {
             f"{name.partition('/')[0]}/" for name, why in self.left_out.items() if "/" in name and why not in not_inputs
         }
-        covered = {f"{name.partition('/')[0]}/" for name in (*self.sizes, *self.missed)}
+        covered = {f"{name.partition('/')[0]}/" for name in (*self.sizes, *missed_files)}
         return sorted((named & unsent) - covered)
 
     def _name(self, path: Path) -> str:
