@@ -176,6 +176,13 @@ spec:
                     type: string
                     minLength: 1
                     maxLength: 4096
+                  claimName:
+                    description: 'An existing PersistentVolumeClaim with the data, which pods mount read-only at `/fedjob-data`.
+                      `path` and `parameters.testPath` are then relative to it. Only for pods on a cluster. Default: none.'
+                    type: string
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    minLength: 1
+                    maxLength: 253
                   partition:
                     description: 'Partition of the data among the clients. Default: each client trains on all the data it
                       finds.'
@@ -795,6 +802,14 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 4096
+                        claimName:
+                          description: 'An existing PersistentVolumeClaim with the data, which pods mount read-only at `/fedjob-data`.
+                            `path` and `parameters.testPath` are then relative to it. Only for pods on a cluster. Default:
+                            none.'
+                          type: string
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                          minLength: 1
+                          maxLength: 253
                         partition:
                           description: 'Partition of the data among the clients. Default: each client trains on all the data
                             it finds.'
@@ -1025,17 +1040,77 @@ spec:
                     minLength: 1
                     maxLength: 253
               code:
-                description: 'Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images.'
+                description: 'Files of your trainer, and the packages that it needs. Immutable. Default: trainers are in the
+                  images.'
                 type: object
                 properties:
+                  git:
+                    description: 'The code in a Git repository. Not for external groups. Default: the archive in configMap.'
+                    type: object
+                    properties:
+                      url:
+                        description: 'URL of the repository: `https://`, `http://`, `git://`, `ssh://` or `USER@HOST:PATH`.
+                          With `fedjob run` also `file://`.'
+                        type: string
+                        minLength: 1
+                        maxLength: 1024
+                      commit:
+                        description: Full hash of the commit.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                      path:
+                        description: 'Folder in the repository that has the code. Pods get only that folder, and work in it.
+                          Default: the root.'
+                        type: string
+                        minLength: 1
+                        maxLength: 512
+                      secretName:
+                        description: 'Secret for a private repository. For HTTPS it has the keys `password`, which may be
+                          a token, and optionally `username` and `ca.crt`. For SSH it has `ssh-privatekey` and `known_hosts`.
+                          Trainers never see it. Default: none.'
+                        type: string
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        minLength: 1
+                        maxLength: 253
+                    required:
+                    - url
+                    - commit
+                    x-kubernetes-validations:
+                    - rule: self.url.matches(r'^(((https?|git)://|ssh://([A-Za-z0-9_][A-Za-z0-9._-]*@)?)([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9A-Fa-f:]+\])(:[0-9]+)?/[A-Za-z0-9._~%+=,@/-]*|[A-Za-z0-9_][A-Za-z0-9._-]*@[A-Za-z0-9][A-Za-z0-9._-]*:[A-Za-z0-9._~/][A-Za-z0-9._~%+=,@/-]*|file:///[^\x00-\x1f]+)$')
+                      message: must be like https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH; a user and a password
+                        for HTTPS belong in the Secret that secretName names
+                      reason: FieldValueInvalid
+                      fieldPath: .url
+                    - rule: '!self.url.startsWith(''file://'')'
+                      message: file:// is only for `fedjob run`; pods need the URL of a server
+                      reason: FieldValueForbidden
+                      fieldPath: .url
+                    - rule: self.commit.matches('^([0-9a-f]{40}|[0-9a-f]{64})$')
+                      message: must be the full hash of a commit, since a branch or tag can move; `git rev-parse HEAD` prints
+                        it
+                      reason: FieldValueInvalid
+                      fieldPath: .commit
+                    - rule: '!has(self.path) || !self.path.matches(r''^/|(^|/)[.][.](/|$)|[\x00-\x1f\\]'')'
+                      message: must be a relative path with slashes, and without a part ..
+                      reason: FieldValueInvalid
+                      fieldPath: .path
+                  requirements:
+                    description: 'A file of the code that lists packages, such as `requirements.txt`. Pods install them on
+                      top of their image, all in the versions of `status.code.lock`. Not for external groups. Default: none.'
+                    type: string
+                    minLength: 1
+                    maxLength: 512
                   configMap:
-                    description: ConfigMap with the files as an archive, under the key `code.tar.gz`.
+                    description: 'ConfigMap with the files as an archive, under the key `code.tar.gz`; set by `fedjob submit`.
+                      Default: none.'
                     type: string
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     minLength: 1
                     maxLength: 253
                   digest:
-                    description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest.
+                    description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest. Required
+                      with configMap.
                     type: string
                     pattern: ^sha256:[0-9a-f]{64}$
                     maxLength: 71
@@ -1054,8 +1129,8 @@ spec:
                     x-kubernetes-list-type: atomic
                     default: []
                   torch:
-                    description: Use the Helm chart's container image with PyTorch for pods that get the code and name no
-                      image. Default false.
+                    description: Use the Helm chart's container image with PyTorch for pods that get the archive and name
+                      no image. Pods with code from Git always get that image, unless they name another. Default false.
                     type: boolean
                     default: false
                   fallback:
@@ -1063,9 +1138,26 @@ spec:
                       false.
                     type: boolean
                     default: false
-                required:
-                - configMap
-                - digest
+                x-kubernetes-validations:
+                - rule: has(self.git) || has(self.requirements) || has(self.configMap)
+                  message: needs git, requirements or configMap
+                  reason: FieldValueInvalid
+                - rule: '!has(self.git) || !has(self.configMap)'
+                  message: cannot be combined with configMap; remove one of them
+                  reason: FieldValueForbidden
+                  fieldPath: .git
+                - rule: has(self.configMap) == has(self.digest)
+                  message: belongs with configMap; set both or neither
+                  reason: FieldValueInvalid
+                  fieldPath: .digest
+                - rule: '!self.fallback || !(has(self.git) || has(self.requirements))'
+                  message: is only for an archive without requirements; remove it
+                  reason: FieldValueForbidden
+                  fieldPath: .fallback
+                - rule: '!has(self.requirements) || !self.requirements.matches(r''^/|(^|/)[.][.](/|$)|[\x00-\x1f\\]'')'
+                  message: must be a relative path with slashes, and without a part ..
+                  reason: FieldValueInvalid
+                  fieldPath: .requirements
               objectStore:
                 description: 'Credentials for object stores. Immutable. Default: the pod''s credentials, such as its workload
                   identity.'
@@ -1424,6 +1516,13 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 4096
+                      claimName:
+                        description: 'An existing PersistentVolumeClaim with the data, which pods mount read-only at `/fedjob-data`.
+                          `path` and `parameters.testPath` are then relative to it. Only for pods on a cluster. Default: none.'
+                        type: string
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        minLength: 1
+                        maxLength: 253
                       partition:
                         description: 'Partition of the data among the clients. Default: each client trains on all the data
                           it finds.'

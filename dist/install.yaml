@@ -314,6 +314,15 @@ spec:
                     data:
                       description: 'Data of this group. Immutable. Default: `spec.data`.'
                       properties:
+                        claimName:
+                          description: 'An existing PersistentVolumeClaim with the
+                            data, which pods mount read-only at `/fedjob-data`. `path`
+                            and `parameters.testPath` are then relative to it. Only
+                            for pods on a cluster. Default: none.'
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                          type: string
                         maxTestSamples:
                           description: 'Maximum number of held-out examples. Default:
                             all.'
@@ -658,19 +667,19 @@ spec:
                     type: string
                 type: object
               code:
-                description: 'Files of your trainer; set by `fedjob submit`. Immutable.
-                  Default: trainers are in the images.'
+                description: 'Files of your trainer, and the packages that it needs.
+                  Immutable. Default: trainers are in the images.'
                 properties:
                   configMap:
-                    description: ConfigMap with the files as an archive, under the
-                      key `code.tar.gz`.
+                    description: 'ConfigMap with the files as an archive, under the
+                      key `code.tar.gz`; set by `fedjob submit`. Default: none.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     type: string
                   digest:
                     description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse
-                      an archive with another digest.
+                      an archive with another digest. Required with configMap.
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
@@ -679,6 +688,64 @@ spec:
                     description: Use the code only if the image does not have the
                       trainer, and never for the strategy. Default false.
                     type: boolean
+                  git:
+                    description: 'The code in a Git repository. Not for external groups.
+                      Default: the archive in configMap.'
+                    properties:
+                      commit:
+                        description: Full hash of the commit.
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      path:
+                        description: 'Folder in the repository that has the code.
+                          Pods get only that folder, and work in it. Default: the
+                          root.'
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: 'Secret for a private repository. For HTTPS it
+                          has the keys `password`, which may be a token, and optionally
+                          `username` and `ca.crt`. For SSH it has `ssh-privatekey`
+                          and `known_hosts`. Trainers never see it. Default: none.'
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        type: string
+                      url:
+                        description: 'URL of the repository: `https://`, `http://`,
+                          `git://`, `ssh://` or `USER@HOST:PATH`. With `fedjob run`
+                          also `file://`.'
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    required:
+                    - url
+                    - commit
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .url
+                      message: must be like https://HOST/PATH, ssh://USER@HOST/PATH
+                        or USER@HOST:PATH; a user and a password for HTTPS belong
+                        in the Secret that secretName names
+                      reason: FieldValueInvalid
+                      rule: self.url.matches(r'^(((https?|git)://|ssh://([A-Za-z0-9_][A-Za-z0-9._-]*@)?)([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9A-Fa-f:]+\])(:[0-9]+)?/[A-Za-z0-9._~%+=,@/-]*|[A-Za-z0-9_][A-Za-z0-9._-]*@[A-Za-z0-9][A-Za-z0-9._-]*:[A-Za-z0-9._~/][A-Za-z0-9._~%+=,@/-]*|file:///[^\x00-\x1f]+)$')
+                    - fieldPath: .url
+                      message: file:// is only for `fedjob run`; pods need the URL
+                        of a server
+                      reason: FieldValueForbidden
+                      rule: '!self.url.startsWith(''file://'')'
+                    - fieldPath: .commit
+                      message: must be the full hash of a commit, since a branch or
+                        tag can move; `git rev-parse HEAD` prints it
+                      reason: FieldValueInvalid
+                      rule: self.commit.matches('^([0-9a-f]{40}|[0-9a-f]{64})$')
+                    - fieldPath: .path
+                      message: must be a relative path with slashes, and without a
+                        part ..
+                      reason: FieldValueInvalid
+                      rule: '!has(self.path) || !self.path.matches(r''^/|(^|/)[.][.](/|$)|[\x00-\x1f\\]'')'
                   groups:
                     default: []
                     description: 'Groups whose pods get the code. The evaluator and
@@ -695,15 +762,43 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  requirements:
+                    description: 'A file of the code that lists packages, such as
+                      `requirements.txt`. Pods install them on top of their image,
+                      all in the versions of `status.code.lock`. Not for external
+                      groups. Default: none.'
+                    maxLength: 512
+                    minLength: 1
+                    type: string
                   torch:
                     default: false
                     description: Use the Helm chart's container image with PyTorch
-                      for pods that get the code and name no image. Default false.
+                      for pods that get the archive and name no image. Pods with code
+                      from Git always get that image, unless they name another. Default
+                      false.
                     type: boolean
-                required:
-                - configMap
-                - digest
                 type: object
+                x-kubernetes-validations:
+                - message: needs git, requirements or configMap
+                  reason: FieldValueInvalid
+                  rule: has(self.git) || has(self.requirements) || has(self.configMap)
+                - fieldPath: .git
+                  message: cannot be combined with configMap; remove one of them
+                  reason: FieldValueForbidden
+                  rule: '!has(self.git) || !has(self.configMap)'
+                - fieldPath: .digest
+                  message: belongs with configMap; set both or neither
+                  reason: FieldValueInvalid
+                  rule: has(self.configMap) == has(self.digest)
+                - fieldPath: .fallback
+                  message: is only for an archive without requirements; remove it
+                  reason: FieldValueForbidden
+                  rule: '!self.fallback || !(has(self.git) || has(self.requirements))'
+                - fieldPath: .requirements
+                  message: must be a relative path with slashes, and without a part
+                    ..
+                  reason: FieldValueInvalid
+                  rule: '!has(self.requirements) || !self.requirements.matches(r''^/|(^|/)[.][.](/|$)|[\x00-\x1f\\]'')'
               commonMetadata:
                 description: 'Labels and annotations of every object of the job, in
                   addition to `jobs.commonMetadata` of the Helm chart. May be changed,
@@ -732,6 +827,15 @@ spec:
                 description: The data that clients train on. Required unless each
                   group has its own data or a custom trainer. Immutable.
                 properties:
+                  claimName:
+                    description: 'An existing PersistentVolumeClaim with the data,
+                      which pods mount read-only at `/fedjob-data`. `path` and `parameters.testPath`
+                      are then relative to it. Only for pods on a cluster. Default:
+                      none.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
                   maxTestSamples:
                     description: 'Maximum number of held-out examples. Default: all.'
                     maximum: 9007199254740991
@@ -829,6 +933,15 @@ spec:
                     description: 'Data of the evaluator. Default: the held-out part
                       of `spec.data`.'
                     properties:
+                      claimName:
+                        description: 'An existing PersistentVolumeClaim with the data,
+                          which pods mount read-only at `/fedjob-data`. `path` and
+                          `parameters.testPath` are then relative to it. Only for
+                          pods on a cluster. Default: none.'
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        type: string
                       maxTestSamples:
                         description: 'Maximum number of held-out examples. Default:
                           all.'

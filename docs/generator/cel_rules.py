@@ -11,10 +11,20 @@ from types import MappingProxyType
 from typing import Final
 
 from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
+from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
 from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, ONLY_FOR_SCRIPTS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._storage.object_urls import SCHEMES
+from fedjob_protocol._user_code.sources import (
+    COMMIT_PATTERN,
+    COMMIT_RULE,
+    LOCAL_URL_PATTERN,
+    OUTSIDE_PATTERN,
+    PATH_RULE,
+    REMOTE_URL_PATTERN,
+    URL_RULE,
+)
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from generator.cel import FORBIDDEN, REQUIRED, Validation, exactly_one, let
 
@@ -104,6 +114,32 @@ _RESULTS: Final = (
         message="must not have a part ..",
         field=".path",
     ),
+)
+
+_CODE: Final = (
+    Validation(rule="has(self.git) || has(self.requirements) || has(self.configMap)", message=NEEDS_CONTENT),
+    Validation(rule="!has(self.git) || !has(self.configMap)", message=ONLY_ONE_SOURCE, field=".git", reason=FORBIDDEN),
+    Validation(rule="has(self.configMap) == has(self.digest)", message=DIGEST_RULE, field=".digest"),
+    Validation(
+        rule="!self.fallback || !(has(self.git) || has(self.requirements))",
+        message=NO_FALLBACK,
+        field=".fallback",
+        reason=FORBIDDEN,
+    ),
+    Validation(
+        rule=f"!has(self.requirements) || !self.requirements.matches(r'{OUTSIDE_PATTERN}')",
+        message=PATH_RULE,
+        field=".requirements",
+    ),
+)
+
+_GIT: Final = (
+    Validation(
+        rule=f"self.url.matches(r'^({REMOTE_URL_PATTERN}|{LOCAL_URL_PATTERN})$')", message=URL_RULE, field=".url"
+    ),
+    Validation(rule="!self.url.startsWith('file://')", message=ONLY_LOCAL, field=".url", reason=FORBIDDEN),
+    Validation(rule=f"self.commit.matches('^({COMMIT_PATTERN})$')", message=COMMIT_RULE, field=".commit"),
+    Validation(rule=f"!has(self.path) || !self.path.matches(r'{OUTSIDE_PATTERN}')", message=PATH_RULE, field=".path"),
 )
 
 _INIT_FROM: Final = (
@@ -405,9 +441,11 @@ RULES: Final[Mapping[str, tuple[Validation, ...]]] = MappingProxyType(
     {
         "Aggregator": _AGGREGATOR,
         "ClientGroup": _CLIENT_GROUP,
+        "CodeSpec": _CODE,
         "Evaluation": _EVALUATION,
         "External": _EXTERNAL,
         "FederatedJobSpec": _SPEC,
+        "GitCode": _GIT,
         "InitFrom": _INIT_FROM,
         "JobCheckpoint": _JOB_CHECKPOINT,
         "Partition": _PARTITION,

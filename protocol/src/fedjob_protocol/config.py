@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Annotated, Any, Final
 
 from pydantic import Field, Strict
+from pydantic.json_schema import SkipJsonSchema
 
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._records.local_baseline import BaselineConfig
@@ -22,6 +23,7 @@ from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySett
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import (
+    DNS_1123_SUBDOMAIN,
     Amount,
     ClientIndex,
     FreeForm,
@@ -66,6 +68,7 @@ ScriptArguments = Annotated[tuple[Annotated[str, Strict(), Field(max_length=1024
 """The command line of a script, without its name."""
 TorchrunProcesses = Annotated[int, Whole(1, 64)]
 
+_ClaimName = Annotated[str, Strict(), Field(min_length=1, max_length=253, pattern=DNS_1123_SUBDOMAIN)]
 _TRAINER_PATTERN: Final = rf"^[A-Za-z_][\w.]*:[A-Za-z_][\w.]*$|{SCRIPT_PATTERN}"
 _PLAIN_UPDATES: Final = StrategySettings()
 """FedAvg, which stands for every strategy that needs only updates from the clients."""
@@ -134,6 +137,9 @@ class DataOverride(Message):
     path: Path | None = None
     """File or folder of the data in the client's file system, or its URL: `s3://`, `gs://` or `az://`. Default: depends
     on the dataset."""
+    claim_name: _ClaimName | None = Field(default=None, exclude_if=is_absent)
+    """An existing PersistentVolumeClaim with the data, which pods mount read-only at `/fedjob-data`. `path` and
+    `parameters.testPath` are then relative to it. Only for pods on a cluster. Default: none."""
     partition: Partition | None = None
     """Partition of the data among the clients. Default: each client trains on all the data it
     finds."""
@@ -160,6 +166,8 @@ class DataSpec(DataOverride):
 class DataConfig(DataSpec):
     """Data that a client trains or evaluates on."""
 
+    claim_name: SkipJsonSchema[None] = Field(default=None, exclude=True)
+    """Always absent: `path` is where the pod has mounted the claim."""
     partition: PartitionConfig | None = None
     """This client's part of the dataset. If absent, the client trains on the whole dataset."""
 

@@ -105,6 +105,8 @@ Identifier = Annotated[str, Strict(), Field(min_length=1, max_length=63, pattern
 """The name of a model, an optimizer, a data set or the like."""
 TensorPattern = Annotated[str, Strict(), Field(min_length=1, max_length=253)]
 """A pattern of tensor names: ``*`` is any text, ``?`` one character, ``[…]`` one of some."""
+DNS_1123_SUBDOMAIN = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
+"""The name of most Kubernetes objects."""
 Path = Annotated[str, Strict(), Field(min_length=1, max_length=4096)]
 Json = Annotated[Any, GetPydanticSchema(lambda _, handler: handler(JsonValue))]
 """Any JSON value; for type checkers anything, so that trainers can use it as it is."""

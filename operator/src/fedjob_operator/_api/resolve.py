@@ -243,7 +243,7 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     """Return who evaluates: the clients instead of an evaluator if only they have tables, images or texts."""
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
-    has_shared_file = spec.data is not None and spec.data.path is not None
+    has_shared_file = spec.data is not None and (spec.data.path or spec.data.claim_name) is not None
     evaluator_has_data = spec.evaluation.data is not None or has_shared_file
     if not spec.evaluation.modes or evaluator_has_data:
         return spec.evaluation.modes

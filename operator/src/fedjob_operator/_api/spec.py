@@ -42,6 +42,7 @@ from fedjob_operator._api.types import (
 )
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._user_code.sources import CodePath, GitSource
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig, ScriptArguments, TorchrunProcesses
@@ -348,19 +349,33 @@ class Serve(Message):
     """Number of model servers, which answer `/predict`. Default 0."""
 
 
-class CodeSpec(Message):
-    """Files of your trainer and your algorithm, which `fedjob submit` sends along. Immutable."""
+class GitCode(GitSource):
+    """A folder of one commit in a Git repository, which each pod fetches itself."""
 
-    config_map: ObjectName
-    """ConfigMap with the files as an archive, under the key `code.tar.gz`."""
-    digest: Digest
-    """SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest."""
+    secret_name: ObjectName | None = Field(default=None, exclude_if=is_absent)
+    """Secret for a private repository. For HTTPS it has the keys `password`, which may be a token, and optionally
+    `username` and `ca.crt`. For SSH it has `ssh-privatekey` and `known_hosts`. Trainers never see it. Default: none."""
+
+
+class CodeSpec(Message):
+    """Files of your trainer and your algorithm: from Git, or in an archive that `fedjob submit` sends. Immutable."""
+
+    git: GitCode | None = Field(default=None, exclude_if=is_absent)
+    """The code in a Git repository. Not for external groups. Default: the archive in configMap."""
+    requirements: CodePath | None = Field(default=None, exclude_if=is_absent)
+    """A file of the code that lists packages, such as `requirements.txt`. Pods install them on top of their image, all
+    in the versions of `status.code.lock`. Not for external groups. Default: none."""
+    config_map: ObjectName | None = Field(default=None, exclude_if=is_absent)
+    """ConfigMap with the files as an archive, under the key `code.tar.gz`; set by `fedjob submit`. Default: none."""
+    digest: Digest | None = Field(default=None, exclude_if=is_absent)
+    """SHA-256 of the archive, as `sha256:HEX`. Pods refuse an archive with another digest. Required with configMap."""
     groups: tuple[Label, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Groups whose pods get the code. The evaluator and the model servers get the code if the job's first group does;
     external clients get it only in a federation, if their group is listed. Default: all groups of pods that run a
     trainer or an algorithm of yours. Aggregators get the code if the strategy is a `module:Class`."""
     torch: Bool = False
-    """Use the Helm chart's container image with PyTorch for pods that get the code and name no image. Default false."""
+    """Use the Helm chart's container image with PyTorch for pods that get the archive and name no image. Pods with code
+    from Git always get that image, unless they name another. Default false."""
     fallback: Bool = False
     """Use the code only if the image does not have the trainer, and never for the strategy. Default false."""
 
@@ -445,7 +460,7 @@ class FederatedJobSpec(Message):
     stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`,
     `training.localBaseline`, or a strategy with memory such as Scaffold."""
     code: CodeSpec | None = None
-    """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
+    """Files of your trainer, and the packages that it needs. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
     results: Results | None = Field(default=None, exclude_if=is_absent)

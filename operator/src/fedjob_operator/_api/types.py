@@ -25,7 +25,7 @@ from pydantic import (
 
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.references import SCRIPT_PATTERN
-from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
+from fedjob_protocol.wire import DNS_1123_SUBDOMAIN, MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
 
 PERCENT_PATTERN: Final = r"^([1-9][0-9]?|100)%$"
 """1% to 100%, in whole percents."""
@@ -159,8 +159,6 @@ MAX_SECONDS = 31_536_000
 MAX_GROUPS = 64
 DNS_1035 = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"
 """A DNS-1035 label: lower-case letters, digits and dashes, beginning with a letter and not ending with a dash."""
-DNS_1123_SUBDOMAIN = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
-"""The name of most Kubernetes objects."""
 CLASS_PATTERN = r"^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$"
 """A class in a module: ``package.module:Class``."""
 TRAINER_PATTERN = f"{CLASS_PATTERN}|{SCRIPT_PATTERN}"

@@ -4,6 +4,7 @@ It has all that stays the same over the rounds: model, data, trainer and privacy
 starts. A member, which its site starts, gets it in a request after it has registered.
 """
 
+from fedjob_operator._api.data_claims import as_mounted
 from fedjob_operator._api.resolve import (
     built_in_parameter,
     client_privacy,
@@ -76,6 +77,7 @@ def client_config(
     data = effective_data(spec.data, override)
     if is_surveyed(spec, group):  # it reads a table, images or texts
         data = _table_data(spec, data, override)
+    data = as_mounted(data)
     partition = None
     if not is_evaluator and data.partition is not None:
         partition = _partition(job, data.partition, group, index)
@@ -162,10 +164,14 @@ def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride |
     if override is None:
         return data
     parameters = united_parameters(spec.data, override)
-    client_paths = (effective_data(spec.data, group.data).path for group in spec.client_groups)
-    if data.path and data.path not in client_paths:
-        parameters["testPath"] = (override.parameters or {}).get("testPath", data.path)
+    of_clients = (_location(effective_data(spec.data, group.data)) for group in spec.client_groups)
+    if (data.path or data.claim_name) and _location(data) not in of_clients:
+        parameters["testPath"] = (override.parameters or {}).get("testPath", data.path or ".")
     return data.model_copy(update={"parameters": parameters})
+
+
+def _location(data: DataSpec) -> tuple[str | None, str | None]:
+    return data.claim_name, as_mounted(data).path
 
 
 def _partition(job: FederatedJob, partition: Partition, group: ClientGroup, index: int) -> PartitionConfig:

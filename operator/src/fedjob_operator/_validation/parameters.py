@@ -113,7 +113,7 @@ def _shared_data_problems(spec: FederatedJobSpec, overrides: Sequence[DataOverri
     inheriting = [override for override in overrides if override.name is None]
     if data is None or not inheriting:
         return
-    lacks_files = data.name in (IMAGES, TEXTS) and not data.path
+    lacks_files = data.name in (IMAGES, TEXTS) and not data.path and not data.claim_name
     is_only_at_sites = data.name not in DATA_SETS or lacks_files
     is_evaluator_only_reader = all(group.external is not None for group in spec.client_groups)
     if is_only_at_sites and is_evaluator_only_reader:

@@ -21,6 +21,8 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import LateJoiners, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._validation.code import cluster_code_problems
+from fedjob_operator._validation.data_claims import claim_problems
 from fedjob_operator._validation.federation import unapprovable
 from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems
@@ -44,7 +46,7 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     """
     problems = [
         *_initial_file_problems(spec),
-        *_code_problems(spec),
+        *cluster_code_problems(spec),
         *_token_problems(spec),
         *_host_problems(spec),
         *(Problem("spec.commonMetadata", message) for message in refused_keys(spec.common_metadata)),
@@ -68,18 +70,6 @@ def _initial_file_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield Problem(path, "is only for `fedjob run`; on a cluster use claim or federatedJob, or the URL of an object")
     if is_object_url(file) and all(group.external for group in spec.client_groups):
         yield Problem(path, "is read by a client's pod, but all groups are external; use claim or federatedJob")
-
-
-def _code_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    if spec.code is None:
-        return
-    # Any group may need the code of a user's algorithm. The manifest may not say whether that has a part for the
-    # sites, so this is left to the aggregator, which loads the class.
-    has_custom_algorithm = bool(module_of(spec.strategy.name))
-    with_code = {group.name for group in spec.client_groups if group.trainer or has_custom_algorithm}
-    for name in spec.code.groups:
-        if name not in with_code:
-            yield Problem("spec.code.groups", f'there is no group "{name}" with a trainer')
 
 
 def _token_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -161,7 +151,7 @@ def _cluster_fields_of_group(group: ClientGroup) -> Iterator[str]:
 def _cluster_fields(spec: FederatedJobSpec) -> Iterator[str]:
     if spec.client_state and not scripts_of(spec):  # a script's draft has it, and the run's folder does keep its state
         yield "clientState"
-    if spec.code:
+    if spec.code and spec.code.config_map:
         yield "code"
     if spec.object_store:
         yield "objectStore"
@@ -205,6 +195,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
     for field, location in _opened_locations(spec):
         if message := url_problem(location):
             yield Problem(field, message)
+    yield from claim_problems(spec)
     yield from results_problems(spec)
     yield from training_problems(spec)
     has_custom_algorithm = bool(module_of(spec.strategy.name))  # named as module:Class

@@ -8,7 +8,7 @@ no rounds, so only its privacy settings have to fit.
 """
 
 from fedjob_operator._api.resolve import client_privacy
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import CodeSpec, FederatedJobSpec
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import VOUCHED_ANNOTATION, VolumeRecord, annotation, digest_of_privacy
@@ -61,6 +61,12 @@ def _with_free_fields(old: FederatedJobSpec, new: FederatedJobSpec) -> Federated
         "object_store": new.object_store,
         "aggregator": old.aggregator.model_copy(update={"storage": new.aggregator.storage}),
     }
-    if old.code and new.code and old.code.digest == new.code.digest:
+    if old.code and new.code and _content_of(old.code) == _content_of(new.code):
         update["code"] = new.code
     return old.model_copy(update=update)
+
+
+def _content_of(code: CodeSpec) -> tuple[str | None, ...]:
+    """Return what determines the files and packages. The server of a repository may have moved since."""
+    commit = (code.git.commit, code.git.path) if code.git else ()
+    return code.digest, code.requirements, *commit

@@ -32,6 +32,10 @@ class Trait(Flag):
     """A program may report it as the reason why it ended."""
 
 
+_ABOUT_CODE: Final = Trait.BEFORE_PODS | Trait.ACTIONABLE | Trait.NAMES_CAUSE | Trait.REPORTED
+"""The traits of a failure to fetch code or to install packages."""
+
+
 class Reason(StrEnum):
     """Reasons of conditions and phases. Each has a description, what to do about it, and the traits."""
 
@@ -77,7 +81,62 @@ class Reason(StrEnum):
     )
     WRITING_RESULTS = "WritingResults", "The training has ended, and a pod writes to `spec.results`.", "", Trait.ROUTINE
     WRITTEN = "Written", "The pod for `spec.results` has written its files, and ends.", "", Trait.REPORTED
+    PREPARING_CODE = (
+        "PreparingCode",
+        "A pod without GPUs fetches `spec.code` and locks its requirements, before the job's other pods start.",
+        "",
+        Trait.ROUTINE | Trait.BEFORE_PODS,
+    )
+    CODE_PREPARED = "CodePrepared", "The pod for `spec.code` has done its work, and ends.", "", Trait.REPORTED
     # Waiting
+    REPOSITORY_UNREACHABLE = (
+        "RepositoryUnreachable",
+        "git finds no repository at `code.git.url`, or its server does not answer.",
+        "Correct the URL. If the chart's `networkPolicy.egress` is set, it has to include the server.",
+        _ABOUT_CODE,
+    )
+    REPOSITORY_ACCESS_DENIED = (
+        "RepositoryAccessDenied",
+        (
+            "The Secret in `code.git.secretName` is missing or incomplete, or the server refuses the request. Many "
+            "servers also answer so if the repository does not exist."
+        ),
+        "Create or correct the Secret, or correct the URL. The job tries again by itself.",
+        _ABOUT_CODE,
+    )
+    COMMIT_NOT_FOUND = (
+        "CommitNotFound",
+        "The repository lacks `code.git.commit`.",
+        "Push the commit, or correct its hash.",
+        _ABOUT_CODE,
+    )
+    INVALID_CODE = (
+        "InvalidCode",
+        "The code lacks the folder or the script that the job names, or is too large.",
+        "Correct `code.git.path`, the commit, or `trainer`.",
+        _ABOUT_CODE,
+    )
+    INVALID_REQUIREMENTS = (
+        "InvalidRequirements",
+        (
+            "The file in `code.requirements` is missing, has an option, a URL or a path, or asks for another PyTorch "
+            "or fedjob than the image has."
+        ),
+        "Correct the line in the message, and name the new commit.",
+        _ABOUT_CODE,
+    )
+    CANNOT_INSTALL_PACKAGES = (
+        "CannotInstallPackages",
+        "uv finds no versions that meet `code.requirements`, cannot build a package, or cannot reach the index.",
+        "The message has uv's words. See `fedjob logs NAME --role code`.",
+        _ABOUT_CODE,
+    )
+    DATA_CLAIM_UNUSABLE = (
+        "DataClaimUnusable",
+        "The PersistentVolumeClaim in `data.claimName` does not exist, or the job's pods could not mount it.",
+        "Create the claim in the job's namespace, or correct its name. The job then starts by itself.",
+        Trait.BEFORE_PODS,
+    )
     CANNOT_WRITE_RESULTS = (
         "CannotWriteResults",
         (

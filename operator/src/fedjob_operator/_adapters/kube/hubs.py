@@ -100,7 +100,7 @@ class Hubs:
         """
         code = job.spec.code
         remedy = "submit the job again with `fedjob submit --replace`"
-        if code is None:
+        if code is None or code.config_map is None:
             raise CallError(f"the job has no spec.code; {remedy}")
         try:
             config_map = await self.api.get(CONFIG_MAPS, job.metadata.namespace, code.config_map)

@@ -1,0 +1,157 @@
+"""Fetch the code of a job from a Git repository, in a pod or on the user's machine.
+
+The hash of the commit proves the content, so every pod gets the same files, whatever the server does meanwhile.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._user_code.errors import CodeError, quoted
+from fedjob_protocol._user_code.git_access import GitAccess
+from fedjob_protocol._user_code.git_tree import TreeWriter
+from fedjob_protocol._user_code.sources import GitSource, source_problems
+
+MAX_DOWNLOAD_BYTES: Final = 1 << 30
+"""Limit of the whole commit as the server sends it, with the folders outside ``path``."""
+FETCH_SECONDS: Final = 600
+_POLL_SECONDS: Final = 0.25
+_SETTINGS: Final = {
+    "core.hooksPath": os.devnull,
+    "fetch.unpackLimit": "1",  # keep one file, whose size is quick to watch
+    "gc.auto": "0",
+    "maintenance.auto": "false",
+    "http.lowSpeedLimit": "1",
+    "http.lowSpeedTime": "60",
+}
+_OF_ANOTHER_REPOSITORY: Final = re.compile(
+    r"GIT_(DIR|WORK_TREE|COMMON_DIR|INDEX_FILE|NAMESPACE|SHALLOW_FILE|(ALTERNATE_)?OBJECT_DIRECTOR(Y|IES))"
+)
+"""Variables that a hook or a user may have set for the repository in which the command runs."""
+_DENIED: Final = re.compile(
+    r"Authentication failed|could not read (Username|Password)|returned error: 40[13]"
+    r"|Permission denied \(|Host key verification failed"
+)
+_NO_COMMIT: Final = re.compile(r"not our ref|couldn't find remote ref|no such remote ref")
+_ONLY_BY_BRANCH: Final = re.compile(r"unadvertised object|does not support shallow")
+"""Answers of an old server, or of one that only serves files."""
+
+
+def fetch(source: GitSource, target: Path, access: GitAccess) -> list[str]:
+    """Write the files of a source into a new folder, and return the entries that were left out, each with its kind.
+
+    Raises:
+        CodeError: Its reason tells URL, credentials, commit and content apart. The folder then does not exist.
+    """
+    for name, rule in source_problems(source):
+        raise CodeError(Reason.INVALID_CODE, f"code.git.{name} {rule}")
+    program = shutil.which("git")
+    if program is None:
+        raise CodeError(Reason.REPOSITORY_UNREACHABLE, "code.git needs the program git; install it")
+    with tempfile.TemporaryDirectory(prefix="fedjob-git-", ignore_cleanup_errors=True) as folder:
+        repository = _Repository(program, Path(folder), access)
+        repository.download(source)
+        return repository.write(source, target)
+
+
+@dataclass(frozen=True, slots=True)
+class _Repository:
+    """A temporary repository without a working tree."""
+
+    program: str
+    folder: Path
+    access: GitAccess
+
+    def download(self, source: GitSource) -> None:
+        """Get the commit from the server."""
+        hash_function = ["--object-format=sha256"] if len(source.commit) == 64 else []
+        command = ["fetch", "--quiet", "--no-tags", "--no-recurse-submodules"]
+        failure = self._run("init", "--quiet", "--bare", "--template=", *hash_function)
+        failure = failure or self._run(*command, "--depth=1", "--", source.url, source.commit)
+        if failure and _ONLY_BY_BRANCH.search(failure):
+            failure = self._run(*command, "--", source.url, "+refs/*:refs/fetched/*")
+        if failure and _DENIED.search(failure):
+            message = f"{source.url} denies access; {self.access.remedy}; git says: {failure}"
+            raise CodeError(Reason.REPOSITORY_ACCESS_DENIED, message)
+        if failure and not _NO_COMMIT.search(failure):
+            message = f"cannot fetch {source.url}; check code.git.url and the network; git says: {failure}"
+            raise CodeError(Reason.REPOSITORY_UNREACHABLE, message)
+        if failure := failure or self._run("cat-file", "-e", f"{source.commit}^{{commit}}"):
+            problem = f"{source.url} has no commit {source.commit}"
+            raise CodeError(Reason.COMMIT_NOT_FOUND, f"{problem}; push it, or correct the hash; git says: {failure}")
+
+    def write(self, source: GitSource, target: Path) -> list[str]:
+        """Write the files, and return what was left out."""
+        path = "/".join(part for part in (source.path or "").split("/") if part not in ("", "."))
+        command = self._command("cat-file", "--batch", "--follow-symlinks")
+        pipe = subprocess.PIPE
+        with (
+            tempfile.TemporaryDirectory(dir=target.parent, ignore_cleanup_errors=True) as unfinished,
+            subprocess.Popen(command, env=self._environment(), stdin=pipe, stdout=pipe) as process,  # noqa: S603
+        ):
+            assert process.stdin is not None
+            assert process.stdout is not None
+            writer = TreeWriter(process.stdin, process.stdout, source.commit)
+            try:
+                writer.write(path, Path(unfinished, "files"))
+                Path(unfinished, "files").rename(target)
+            except OSError as error:
+                raise CodeError(Reason.INVALID_CODE, f"cannot write the code: {error}") from error
+            finally:
+                process.kill()
+        return writer.left_out
+
+    def _run(self, *arguments: str) -> str | None:
+        """Run git within the limits of time and size, and return its message if it fails."""
+        with tempfile.TemporaryFile() as output:
+            process = subprocess.Popen(  # noqa: S603 - no shell, and the source was checked
+                self._command(*arguments),
+                env=self._environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+            try:
+                is_in_time = self._await(process)
+            finally:
+                process.kill()
+                process.wait()
+            if not is_in_time:
+                return f"nothing within {FETCH_SECONDS} s"
+            output.seek(0)
+            message = quoted(output.read(1 << 16).decode(errors="replace"))
+        return message or f"exit code {process.returncode}" if process.returncode else None
+
+    def _await(self, process: subprocess.Popen[bytes]) -> bool:
+        deadline = time.monotonic() + FETCH_SECONDS
+        while process.returncode is None and time.monotonic() < deadline:
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(_POLL_SECONDS)
+            if self._size() > MAX_DOWNLOAD_BYTES:
+                problem = f"the commit has more than {MAX_DOWNLOAD_BYTES >> 20} MiB"
+                raise CodeError(Reason.INVALID_CODE, f"{problem}; keep data out of the repository, on a claim")
+        return process.returncode is not None
+
+    def _size(self) -> int:
+        size = 0
+        for file in self.folder.glob("objects/*/*"):
+            with suppress(FileNotFoundError):  # git has just renamed it
+                size += file.stat().st_size
+        return size
+
+    def _command(self, *arguments: str) -> list[str]:
+        settings = {**_SETTINGS, **self.access.settings}
+        options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
+        return [self.program, f"--git-dir={self.folder}", *options, *arguments]
+
+    def _environment(self) -> dict[str, str]:
+        inherited = {name: value for name, value in os.environ.items() if not _OF_ANOTHER_REPOSITORY.fullmatch(name)}
+        return {**inherited, "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", **self.access.variables}
