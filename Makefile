@@ -43,10 +43,14 @@ DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
 REGISTRY ?= fedjob.invalid
 TAG ?= $(shell cat VERSION)
-DOCKER_BUILD = $(if $(PUSH),mkdir -p build &&) $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(if $(PYTHON_BASE),--build-arg BASE=$(PYTHON_BASE)) --build-arg VERSION=$(TAG)
+IMAGE_FOLDERS := operator images/client images/aggregator images/server
+DOCKER_BUILD = $(if $(PUSH),mkdir -p build &&) $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(IMAGE_PLATFORMS:%=--platform %) $(if $(PYTHON_BASE),--build-arg BASE=$(PYTHON_BASE)) --build-arg VERSION=$(TAG)
 # With PUSH=1, images are pushed with SBOM and provenance, and build/IMAGE.json has their digests.
 PUSH_FLAGS = $(if $(PUSH),--push --sbom=true --provenance=mode=max --metadata-file build/$(1).json)
 DIGEST = $$(sed -n 's/.*"containerimage.digest": "\(sha256:[0-9a-f]*\)".*/\1/p' build/$(1).json)
+CPU_PLATFORMS := linux/amd64,linux/arm64
+# client-torch-cpu only builds for arm64 if its packages from conda-forge are pinned for it.
+CONDA_PLATFORMS := $(if $(wildcard requirements/image-client-torch-cpu.arm64.conda),$(CPU_PLATFORMS),linux/amd64)
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
 # Paths of generated files.
 GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py protocol/src/fedjob_protocol/_schemas/regression_names.py \
@@ -77,7 +81,7 @@ lab: $(VENV)/.run ## Start three clients (8001-8003) and an aggregator (9000) to
 	@$(BIN)/fedjob lab $(ARGS)
 
 images: $(if $(filter 1,$(TORCH)),image-torch image-torch-cpu) ## Build the images of operator, client, aggregator and server; TORCH=1 adds both with PyTorch; REGISTRY=registry.example.org/me names yours (needs docker)
-	@for program in operator images/client images/aggregator images/server; do \
+	@for program in $(IMAGE_FOLDERS); do \
 	  $(DOCKER_BUILD) $(call PUSH_FLAGS,$${program#images/}) \
 	    --file $$program/Dockerfile $$(test $$program != images/client || echo --target client) \
 	    --tag $(REGISTRY)/$${program#images/}:$(TAG) . || exit 1; done
@@ -252,8 +256,10 @@ release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/relea
 	@test -n "$(NAME)" || { echo "name the release: make release-record NAME=0.2.0"; exit 1; }
 	$(BIN)/python -m tests.released.recording $(NAME) $(or $(COMMIT),HEAD)
 
-release-images: ## Build and push all images, with SBOM and provenance; REGISTRY=… (needs docker buildx)
-	$(MAKE) --no-print-directory images image-cuda image-torch image-torch-cpu PUSH=1
+release-images: ## Build and push all images, with SBOM and provenance, those for CPUs also for arm64; REGISTRY=… (needs docker buildx and QEMU)
+	$(MAKE) --no-print-directory images PUSH=1 TORCH= IMAGE_PLATFORMS=$(CPU_PLATFORMS)
+	$(MAKE) --no-print-directory image-torch-cpu PUSH=1 IMAGE_PLATFORMS=$(CONDA_PLATFORMS)
+	$(MAKE) --no-print-directory image-cuda image-torch PUSH=1 IMAGE_PLATFORMS=linux/amd64
 
 release-sign: ## Sign every image that release-images pushed (needs cosign)
 	for file in build/*.json; do image=$$(basename "$$file" .json); digest=$(call DIGEST,$$image); \

@@ -79,7 +79,7 @@ jobs:
     name: Publish the images and the chart
     needs: [ci, test-all]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 150 # the images for arm64 are built in an emulator
     permissions:
       contents: read
       id-token: write # for signatures without a key
@@ -94,6 +94,8 @@ jobs:
         run: docker login "${REGISTRY%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
         env:
           TOKEN: ${{ github.token }}
+      - name: Install the emulator for arm64
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends qemu-user-static
       - name: Build and push the images
         run: |
           docker buildx create --name "$BUILDX_BUILDER" --driver docker-container

@@ -2,8 +2,8 @@
 
 PyPI has PyTorch for Linux only with CUDA. Usage::
 
-    conda_packages.py pin REQUIREMENTS > PINS    # leaves out what pip installs from REQUIREMENTS
-    conda_packages.py install PINS FOLDER
+    conda_packages.py pin REQUIREMENTS ARCHITECTURE > PINS    # leaves out what pip installs from REQUIREMENTS
+    conda_packages.py install PREFIX FOLDER                   # reads PREFIX.ARCHITECTURE.conda for this machine
 """
 # ruff: noqa: ASYNC240, INP001, T201 - a script
 
@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any, Final
 
 import rattler
+from rattler.exceptions import SolverError
 
 CHANNELS: Final = ["conda-forge"]
-PLATFORM: Final = "linux-64"
+PLATFORMS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64"}
+"""Conda's platforms, by Docker's name of the architecture."""
 WANTED: Final = ["python 3.11.*", "pip", "pytorch * cpu_generic_*", "torchvision * cpu_*", "libblas * *openblas"]
 """The build with OpenBLAS, since MKL would add 0.7 GB."""
 SYSTEM: Final = {"__unix": "0", "__linux": "4.18", "__glibc": "2.28"}
@@ -29,25 +31,31 @@ def pin_of(record: Any) -> str:
     return f"{record.name.normalized} {record.version} {record.build} sha256:{record.sha256.hex()}"
 
 
-async def pin(requirements: Path) -> None:
+async def pin(requirements: Path, platform: str) -> None:
     """Print the pins of the newest PyTorch and of all that it needs."""
     from_pip = re.findall(r"^([a-z0-9-]+)==", requirements.read_text(encoding="utf-8"), re.MULTILINE)
     system = [
         rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
         for name, version in SYSTEM.items()
     ]
-    records = await rattler.solve(CHANNELS, WANTED, platforms=[PLATFORM, "noarch"], virtual_packages=system)
+    try:
+        records = await rattler.solve(CHANNELS, WANTED, platforms=[platform, "noarch"], virtual_packages=system)
+    except SolverError as error:
+        sys.exit(f"cannot pin the packages from conda-forge for {platform}: {str(error).strip()}")
     needed = [record for record in records if record.name.normalized.replace("_", "-") not in from_pip]
     print(*sorted(map(pin_of, needed)), sep="\n")
 
 
-async def install(pin_file: Path, folder: Path) -> None:
+async def install(prefix: str, folder: Path) -> None:
     """Install exactly the pinned files. Each download is checked against its hash."""
-    if str(rattler.Subdir.current()) != PLATFORM:
-        sys.exit("client-torch-cpu is pinned for x86-64 only; build it with --platform linux/amd64")
+    platform = str(rattler.Subdir.current())
+    pin_files = {name: Path(f"{prefix}.{architecture}.conda") for architecture, name in PLATFORMS.items()}
+    pin_file = pin_files.get(platform)
+    if pin_file is None or not pin_file.exists():
+        sys.exit(f"client-torch-cpu has no pins for {platform}; run `make requirements`, or build for linux/amd64")
     pins = pin_file.read_text(encoding="utf-8").splitlines()
     names = [line.split()[0] for line in pins]
-    answers = await rattler.Gateway().query(CHANNELS, [PLATFORM, "noarch"], names, recursive=False)
+    answers = await rattler.Gateway().query(CHANNELS, [platform, "noarch"], names, recursive=False)
     offered = {pin_of(record): record for records in answers for record in records if record.sha256}
     if missing := [line for line in pins if line not in offered]:
         sys.exit(f"conda-forge does not offer {missing[0]}; pin again with `make requirements ARGS=--upgrade`")
@@ -57,10 +65,10 @@ async def install(pin_file: Path, folder: Path) -> None:
 def main() -> None:
     """Run the command."""
     match sys.argv[1:]:
-        case ["pin", requirements]:
-            asyncio.run(pin(Path(requirements)))
-        case ["install", pins, folder]:
-            asyncio.run(install(Path(pins), Path(folder)))
+        case ["pin", requirements, architecture] if architecture in PLATFORMS:
+            asyncio.run(pin(Path(requirements), PLATFORMS[architecture]))
+        case ["install", prefix, folder]:
+            asyncio.run(install(prefix, Path(folder)))
         case _:
             sys.exit(__doc__)
     # Rattler's threads can crash Python while it shuts down: https://github.com/PyO3/pyo3-async-runtimes/issues/40

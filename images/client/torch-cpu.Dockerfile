@@ -6,15 +6,15 @@ ARG BASE=python:3.11-slim-bookworm
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
-COPY requirements/image-build-conda.txt requirements/image-client-torch-cpu.conda requirements/
+COPY requirements/image-build-conda.txt requirements/image-client-torch-cpu.*.conda requirements/
 COPY images/client/conda_packages.py ./
 # The new Python trusts the certificates of the base image, as that of the other images does.
 RUN python3 -m venv /build/tools \
     && /build/tools/bin/pip install --quiet --no-deps --require-hashes -r requirements/image-build-conda.txt \
-    && RATTLER_CACHE_DIR=/build/cache /build/tools/bin/python conda_packages.py install requirements/image-client-torch-cpu.conda /opt/fedjob \
+    && RATTLER_CACHE_DIR=/build/cache /build/tools/bin/python conda_packages.py install requirements/image-client-torch-cpu /opt/fedjob \
     && if [ -e /etc/ssl/certs/ca-certificates.crt ]; then ln -sf /etc/ssl/certs/ca-certificates.crt /opt/fedjob/ssl/cert.pem; fi \
     && rm -rf /build/cache
-# Pods cannot write bytecode, so each start would compile the standard library.
+# Pods cannot write bytecode, so each start would compile the modules for which conda brings none, or an outdated one.
 RUN /opt/fedjob/bin/python -m compileall -q -x '/(site-packages|tests?)/' "$(/opt/fedjob/bin/python -c 'import os; print(os.path.dirname(os.__file__))')"
 COPY requirements/image-client-torch-cpu.txt requirements/
 RUN /opt/fedjob/bin/pip install --quiet --no-deps --require-hashes -r requirements/image-client-torch-cpu.txt \

@@ -159,7 +159,7 @@ def test_the_image_without_cuda_runs_like_the_client():
 
 def test_the_image_without_cuda_has_the_other_libraries_of_the_torch_image():
     from_pip, with_cuda = pins("image-client-torch-cpu"), pins("image-client-torch")
-    lines = (ROOT / "requirements/image-client-torch-cpu.conda").read_text(encoding="utf-8").splitlines()
+    lines = (ROOT / "requirements/image-client-torch-cpu.amd64.conda").read_text(encoding="utf-8").splitlines()
     from_conda = {line.split()[0].replace("pytorch", "torch") for line in lines}
     for_gpus = {name for name in {*with_cuda, *from_conda} if re.search("cuda|nvidia|triton", name)}
     assert from_pip.items() <= with_cuda.items()
@@ -195,6 +195,6 @@ def test_copied_files_are_in_the_build_context(image):
     ]
     assert sources
     for source in sources:
-        assert (ROOT / source).exists()
+        assert list(ROOT.glob(source)), source
         depth = source.count("/") + 1  # only the allowed files of a folder are copied
         assert any(fnmatch(source, "/".join(entry.split("/")[:depth])) for entry in allowed), source

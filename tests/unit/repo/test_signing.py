@@ -11,10 +11,11 @@ from tests.unit.repo.test_docs_ci import WORKFLOWS
 
 DOCKER = """#!/bin/sh
 for word; do
-  case $last in --metadata-file) file=$word;; --tag) name=${word%:*};; esac
+  case $last in --metadata-file) file=$word;; --tag) name=${word%:*};; --platform) platforms=$word;; esac
   last=$word
 done
 echo "$name@sha256:$$" >> pushed
+echo "${name##*/} $platforms" >> platforms
 printf '{"containerimage.digest": "sha256:%s"}\\n' $$ > "$file"
 """
 COSIGN = '#!/bin/sh\necho "$3" >> signed\n'
@@ -36,6 +37,21 @@ def test_every_pushed_image_is_signed_by_its_digest(make, tmp_path):
     pushed, signed = (sorted((tmp_path / name).read_text().split()) for name in ("pushed", "signed"))
     assert signed == pushed
     assert any("/server@" in image for image in signed)
+
+
+@pytest.mark.parametrize("has_conda_pins", [False, True])
+def test_images_for_cpus_are_released_for_arm64_if_they_have_pins(make, tmp_path, has_conda_pins):
+    if has_conda_pins:
+        (tmp_path / "requirements").mkdir()
+        (tmp_path / "requirements/image-client-torch-cpu.arm64.conda").touch()
+    assert make("release-images") == 0
+    built = dict(map(str.split, (tmp_path / "platforms").read_text().splitlines()))
+    only_amd64 = (
+        {"client-cuda", "client-torch"} if has_conda_pins else {"client-cuda", "client-torch", "client-torch-cpu"}
+    )
+    assert built.keys() > only_amd64
+    for name, platforms in built.items():
+        assert platforms == ("linux/amd64" if name in only_amd64 else "linux/amd64,linux/arm64"), name
 
 
 def test_signing_fails_if_nothing_was_pushed(make, tmp_path):
