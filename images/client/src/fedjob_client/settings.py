@@ -32,6 +32,7 @@ from fedjob_protocol._messages.registration import RegisterRequest
 from fedjob_protocol._privacy.tls import PodTls, TlsError
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._runtime.cgroups import usable_cores
+from fedjob_protocol._runtime.environment import HUB_KERNELS_VARIABLE
 from fedjob_protocol._runtime.long_variables import long_variable
 from fedjob_protocol._runtime.options import NO_OPTION, CommaSeparated, ServerSettings, between
 from fedjob_protocol._runtime.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
@@ -214,6 +215,7 @@ def prepare_environment(environment: MutableMapping[str, str]) -> None:
     """Set defaults of variables that libraries read when they are imported. Call it before importing NumPy."""
     for name in THREAD_VARIABLES:
         environment.setdefault(name, "1")
+    environment.setdefault(HUB_KERNELS_VARIABLE, "NO")
     environment.setdefault(NUMBA_OCCUPANCY_VARIABLE, "0")
     if NUMBA_CACHE_VARIABLE not in environment:
         environment[NUMBA_CACHE_VARIABLE] = str(compiled_code_folder(environment))

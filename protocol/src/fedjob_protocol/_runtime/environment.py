@@ -6,6 +6,9 @@ HASH_SEED_VARIABLE: Final = "PYTHONHASHSEED"
 FIXED_HASH_SEED: Final = {HASH_SEED_VARIABLE: "0"}
 """The default of all programs. Otherwise a set of strings has another order in each process, and so have the labels
 that a trainer numbers with one."""
+HUB_KERNELS_VARIABLE: Final = "USE_HUB_KERNELS"
+NO_HUB_KERNELS: Final = {HUB_KERNELS_VARIABLE: "NO"}
+"""The default of all clients. On a GPU, transformers would download and run code that nobody has approved."""
 TEMPORARY_STATE_VARIABLE: Final = "FEDJOB_TEMPORARY_STATE"
 """``1`` if a client's state directory is deleted with its pod."""
 SCRIPT_VARIABLE: Final = "_FEDJOB_SCRIPT"

@@ -30,7 +30,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import IO, Any, Final, NoReturn
 
-from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED, NO_HUB_KERNELS
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 
 MAX_MESSAGE_BYTES: Final = 1024
@@ -107,13 +107,13 @@ class ForkServer:
     """Client of the forking process, which is started again if it is gone.
 
     Args:
-        environment: Environment in which it imports the modules; `ONE_THREAD` and the hash seed are added.
+        environment: Environment in which it imports the modules; the defaults that imports read are added.
         modules: The modules. None of them may start threads.
     """
 
     def __init__(self, environment: Mapping[str, str], modules: Sequence[str] = PROGRAM_MODULES) -> None:
         self._modules = [*modules]
-        self._environment = {**_NO_ALLOCATOR_THREAD, **FIXED_HASH_SEED, **environment}
+        self._environment = {**_NO_ALLOCATOR_THREAD, **FIXED_HASH_SEED, **NO_HUB_KERNELS, **environment}
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._loop: asyncio.AbstractEventLoop | None = None

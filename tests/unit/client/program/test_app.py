@@ -387,3 +387,10 @@ def test_a_kernel_cache_that_others_can_write_is_not_used(tmp_path):
     environment = {"HOME": str(tmp_path)}
     prepare_environment(environment)
     assert environment["NUMBA_CACHE_DIR"] != str(folder)
+
+
+@pytest.mark.parametrize(("given", "expected"), [({}, "NO"), ({"USE_HUB_KERNELS": "YES"}, "YES")])
+def test_no_kernels_are_fetched_from_the_model_hub_unless_the_user_allows_it(tmp_path, given, expected):
+    environment = {"NUMBA_CACHE_DIR": str(tmp_path), **given}
+    prepare_environment(environment)
+    assert environment["USE_HUB_KERNELS"] == expected

@@ -23,6 +23,7 @@ from fedjob_client.torch._stepper import TYPES, check_precision, in_precision
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._runtime.environment import HUB_KERNELS_VARIABLE
 from fedjob_protocol.config import Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
@@ -59,7 +60,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self._base_type = settings.lora.base_type if settings.lora else None
         self._check_data()
         os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # it would use all cores, not only this client's
-        os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
+        os.environ.setdefault(HUB_KERNELS_VARIABLE, "NO")  # also in the programs that export and predict
         with self._base_folder() as folder:
             # Once, since a base of timm reads the names of ImageNet's classes each time.
             self._config = context.once(("base's config", self.data.num_classes), lambda: self._load_config(folder))
