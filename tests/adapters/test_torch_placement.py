@@ -9,9 +9,7 @@ import pytest
 import torch
 
 from fedjob_client.errors import SettingsError
-from fedjob_client.torch import TorchTrainer
 from fedjob_client.torch import _device as device
-from fedjob_client.torch._placement import _source_of
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE
 from fedjob_protocol.config import Device, Role
@@ -48,41 +46,33 @@ def selected(monkeypatch):
     found = []
     monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
     monkeypatch.setattr(torch.cuda, "device_count", lambda: 4)
-    monkeypatch.setattr(torch.cuda, "get_device_name", lambda _: "T4")
     monkeypatch.setattr(torch.cuda, "set_device", found.append)
     monkeypatch.setattr(device, "check_torch_gpu", lambda _: None)
     monkeypatch.setattr(device, "_load_stored_tensors_to", lambda _: None)
     return found
 
 
-@pytest.mark.parametrize(
-    ("more", "expected"),
-    [
-        ("", "cuda:2"),
-        (FIT, "cuda:2"),
-        ("    def loss(self, x, y): return x.cuda()", "cuda:2"),
-        ("    def loss(self, x, y): return x.to('cuda:0')", "cuda"),
-        ("    def loss(self, x, y): return x.cuda(1)", "cuda"),
-        ("    def fit(self, config): torch.nn.DataParallel(self.model)", "cuda"),
-        ("    def fit(self, config): import lightning", "cuda"),
-    ],
-)
-def test_a_trainer_gets_the_gpu_of_its_slot_unless_it_may_choose_itself(own, selected, monkeypatch, more, expected):
-    monkeypatch.setenv(SLOT_VARIABLE, "6")
-    assert str(own(more).device) == expected
-    assert [*map(str, selected)] == ([] if expected == "cuda" else [expected])
-
-
-def test_ranks_follow_the_slot_and_in_a_pod_take_the_visible_gpus(own, selected, monkeypatch):
-    monkeypatch.setenv(GPUS_VARIABLE, "8")
-    assert [each.index for each in device.rank_devices(own().device)] == [0, 1, 2, 3]
+@pytest.mark.parametrize(("told", "ranks"), [("", 1), ("2", 2), ("8", 4), ("visible", 4)])
+def test_ranks_take_only_the_gpus_that_the_client_has_asked_for(own, selected, monkeypatch, told, ranks):
+    monkeypatch.setenv(GPUS_VARIABLE, told)
+    assert [each.index or 0 for each in device.rank_devices(own().device)] == [*range(ranks)]
     assert not selected
-    monkeypatch.setenv(GPUS_VARIABLE, "2")
-    monkeypatch.setenv(SLOT_VARIABLE, "3")
-    assert [each.index for each in device.rank_devices(own().device)] == [3, 0]
 
 
-def test_stored_tensors_of_another_slot_are_loaded_to_the_own_gpu(monkeypatch):
+def test_a_claim_starts_no_ranks_on_the_cpu(own, selected, monkeypatch):
+    monkeypatch.setenv(GPUS_VARIABLE, "visible")
+    assert len(device.rank_devices(own(device=Device.CPU).device)) == 1
+
+
+def test_the_released_functions_give_the_first_of_a_clients_gpus(selected, monkeypatch):
+    released = import_module("fedjob_client.gpu")
+    assert released.gpu_slot() is None
+    monkeypatch.setenv(SLOT_VARIABLE, "0")
+    assert released.gpu_slot() == released.own_ordinal() == 0
+    assert str(device.choose_device(Device.GPU, released.gpu_slot)[0]) == "cuda:0"
+
+
+def test_stored_tensors_of_another_gpu_are_loaded_to_the_own_gpu(monkeypatch):
     class Storage:
         def cuda(self, ordinal):
             return f"on {ordinal}"
@@ -100,7 +90,7 @@ def test_stored_tensors_of_another_slot_are_loaded_to_the_own_gpu(monkeypatch):
         ("", Role.EVALUATOR, "uses 1 of 2 GPUs; set evaluation.gpus: 1"),
         ("    splits_batches = True", Role.TRAINER, None),
         (FIT, Role.TRAINER, None),
-        ("    def forward(self, batch): return torch.nn.DataParallel(self.model)", Role.TRAINER, None),
+        ("    def make_model(self): return torch.nn.DataParallel(torch.nn.Linear(2, 1))", Role.TRAINER, None),
     ],
 )
 def test_only_a_trainer_that_surely_uses_one_gpu_says_so_before_it_trains(own, monkeypatch, more, role, expected):
@@ -125,11 +115,6 @@ def test_an_own_loop_is_measured_if_it_steps_here(own, selected, monkeypatch, st
 
 
 def test_a_variable_that_is_no_number_is_refused(own, monkeypatch):
-    monkeypatch.setenv(SLOT_VARIABLE, "-1")
-    with pytest.raises(SettingsError, match="FEDJOB_GPU_SLOT is '-1'; set it to a whole number"):
-        own()
-
-
-def test_the_trainer_of_a_workload_leaves_the_choice_of_a_gpu_to_the_client():
-    kind = type("BuiltIn", (TorchTrainer,), {"__module__": "fedjob_workloads._any.trainer"})
-    assert _source_of(kind) == ""
+    monkeypatch.setenv(GPUS_VARIABLE, "-1")
+    with pytest.raises(SettingsError, match="FEDJOB_GPUS is '-1'; set it to a whole number or visible"):
+        own()._fedjob_idle_gpus()

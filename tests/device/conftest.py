@@ -63,6 +63,10 @@ class Witness:
         """Return names such as ``cuda``."""
         return {device.partition(":")[0] for device in self.devices()}
 
+    def cards(self) -> set[str]:
+        """Return the values of ``CUDA_VISIBLE_DEVICES`` in the processes that have trained on the device."""
+        return {file.name.split()[2] for file in self._folder.glob(f"* {DEVICE}:*")}
+
     def processes(self) -> int:
         """Return the number of processes that have trained on the device."""
         return len({file.name.split()[0] for file in self._folder.glob(f"* {DEVICE}:*")})

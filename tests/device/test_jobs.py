@@ -1,7 +1,10 @@
 """Whole jobs on the device. A *witness* tells where their backward passes have run."""
 
+import os
+
 import pytest
 
+from fedjob_protocol._runtime.gpu_driver import gpus_of_first_type
 from tests.device.conftest import DEVICE
 from tests.device.jobs import assert_learned_on_gpu, gpu_job, losses, warnings_of
 from tests.support.packings import completed
@@ -18,6 +21,7 @@ def test_neither_a_kill_nor_a_host_changes_a_model_with_attention_dropout_and_a_
     killed = completed(file, "killed")
     assert not (tmp_path / "kill").exists()
     assert witness.processes() - before == 3
+    assert witness.cards() == {*[*gpus_of_first_type(os.environ)][:2]}  # each client has a card of its own
     assert witness.types() == {DEVICE}
     assert killed.digests() == hosted.digests()
     assert_learned_on_gpu(killed)

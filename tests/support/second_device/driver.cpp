@@ -1,6 +1,7 @@
-// The calls of NVIDIA's driver that fedjob makes. There are two cards; an empty CUDA_VISIBLE_DEVICES hides them.
+// The calls of NVIDIA's driver that fedjob makes. There are two cards; CUDA_VISIBLE_DEVICES may list one or none.
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 
 constexpr int SUCCESS = 0;
 constexpr int NO_DEVICE = 100;
@@ -9,7 +10,8 @@ extern "C" {
 
 int visible_cards() {
   const char* listed = std::getenv("CUDA_VISIBLE_DEVICES");
-  return listed != nullptr && *listed == '\0' ? 0 : 2;
+  if (listed == nullptr || std::strchr(listed, ',') != nullptr) return 2;
+  return *listed == '\0' ? 0 : 1;
 }
 
 int cuInit(unsigned) {

@@ -17,7 +17,7 @@ NAME = "emulated"
 LIBRARIES_VARIABLE = "SECOND_DEVICE_LIBRARIES"
 """The folder of the compiled device. Without it, PyTorch and fedjob stay as they are."""
 WITNESS_VARIABLE = "SECOND_DEVICE_WITNESS"
-"""A folder that gets an empty file ``PID DEVICE`` for each process and device with a backward pass."""
+"""A folder that gets an empty file ``PID DEVICE VISIBLE_CARDS`` for each process and device with a backward pass."""
 RENAMED_PACKAGES = ("fedjob_client.", "fedjob_workloads.")
 DRIVER_MODULE = "fedjob_protocol._runtime.gpu_driver"
 _CUDA = re.compile(r"(is_)?cuda(:\d*)?")
@@ -77,7 +77,8 @@ def _witness_backward_passes(autograd):
 
     def witnessed(outputs, *arguments, **named):
         if folder := os.environ.get(WITNESS_VARIABLE):
-            Path(folder, f"{os.getpid()} {outputs[0].device}").touch()
+            cards = os.environ.get("CUDA_VISIBLE_DEVICES", "all").replace("/", "-")
+            Path(folder, f"{os.getpid()} {outputs[0].device} {cards}").touch()
         return run_backward(outputs, *arguments, **named)
 
     autograd._engine_run_backward = witnessed

@@ -87,9 +87,8 @@ def _most_hosts(need: Need, machine: Machine) -> int:
     # Hosts get half of the memory; the rest is for their data and the other programs.
     hosts = min(machine.cores, machine.memory_bytes // 2 // need.peak_bytes)
     if need.gpu_bytes and machine.gpu_bytes:
-        usable_gpus = len(machine.gpu_bytes) if need.is_spread else 1  # some trainers always use the first GPU
         hosts_per_gpu = min(machine.gpu_bytes) // need.gpu_bytes
-        hosts = min(hosts, hosts_per_gpu * usable_gpus // need.gpus)
+        hosts = min(hosts, hosts_per_gpu * len(machine.gpu_bytes) // need.gpus)
     return max(hosts, 1)
 
 
@@ -112,18 +111,15 @@ def _shortage(spec: FederatedJobSpec, needs: Mapping[str, Need], machine: Machin
         return f"{machine.memory_bytes / 1e9:.1f} GB"
     if not machine.gpu_bytes:
         return None
-    # PyTorch keeps a GPU's memory between trainings, so all running processes count. The first GPU is the fullest: it
-    # has its share of the processes that are spread over the GPUs, and all of those that are not.
+    # PyTorch keeps a GPU's memory between trainings, so all running processes count.
     gpu_count = len(machine.gpu_bytes)
     users = [(running * counts[name], need) for name, need in needs.items() if need.gpu_bytes]
-    spread = [(count, need) for count, need in users if need.is_spread]
     requested_gpus = {max(group.gpus, 1) for group in spec.client_groups if group.name in needs}
     gpus_per_process = min(max(requested_gpus, default=1), gpu_count)  # assigned, whether it uses them or not
-    processes_per_gpu = math.ceil(sum(count for count, _ in spread) * gpus_per_process / gpu_count)
-    on_first_gpu = processes_per_gpu * max((need.gpu_bytes for _, need in spread), default=0)
-    on_first_gpu += sum(math.ceil(count) * need.gpu_bytes for count, need in users if not need.is_spread)
+    processes_per_gpu = math.ceil(sum(count for count, _ in users) * gpus_per_process / gpu_count)
+    on_fullest_gpu = processes_per_gpu * max((need.gpu_bytes for _, need in users), default=0)
     smallest_gpu = min(machine.gpu_bytes)
-    return f"the {smallest_gpu / 1e9:.1f} GB of a GPU" if on_first_gpu > smallest_gpu else None
+    return f"the {smallest_gpu / 1e9:.1f} GB of a GPU" if on_fullest_gpu > smallest_gpu else None
 
 
 def _for_secure_sums(

@@ -32,7 +32,7 @@ from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
-from fedjob_protocol._runtime.gpus import gpus_variable
+from fedjob_protocol._runtime.gpus import trial_variables
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.system import UTF8_STREAMS
 from fedjob_protocol._runtime.user import user_variables
@@ -86,7 +86,7 @@ def trial_settings(
         **FIXED_HASH_SEED,
         **os.environ,
         **user_variables(os.environ),
-        **gpus_variable(group.gpus),
+        **trial_variables(os.environ, group.gpus, group.torchrun_processes),
         **as_variables(CONFIG_VARIABLE, config),
     }
     documents = {"FEDJOB_TRIAL_TRAINING": _short_training(job, index), "FEDJOB_TRIAL_OPTIONS": options}

@@ -17,7 +17,7 @@ from typing import Any, Final
 from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError, SettingsError, one_line
 from fedjob_protocol._runtime.gpu_driver import LIBRARY as LIBRARY  # noqa: PLC0414 - released here
 from fedjob_protocol._runtime.gpu_driver import visible_gpus
-from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE, gpus_of_slot
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
 
 _SUCCESS: Final = 0
 OUT_OF_MEMORY: Final = 2
@@ -30,7 +30,7 @@ UNAVAILABLE: Final = MappingProxyType(
         35: "NVIDIA's driver is too old for these kernels: update it",
         46: "the GPU is busy or not available: another program uses it exclusively",
         NO_DEVICE: "there is a driver, but no GPU; NVIDIA_VISIBLE_DEVICES or CUDA_VISIBLE_DEVICES may hide it",
-        101: "the GPU is not a valid device",
+        101: "the code names a GPU that this client lacks: its GPUs are numbered from 0; for more, raise gpus",
         209: "these kernels do not run on this GPU: it is too old or too new for them",
         218: "the driver cannot read these kernels: update it",
         222: "NVIDIA's driver is too old for these kernels: update it",
@@ -169,32 +169,19 @@ def cuda_available() -> bool:
 
 def requested_gpus() -> int:
     """Return the number of GPUs that the job requests for this process, at least 1."""
-    return _number(GPUS_VARIABLE) or 1
-
-
-def gpu_slot() -> int | None:
-    """Return the place of this process among those that share the machine's GPUs; ``None`` if it has none."""
-    return _number(SLOT_VARIABLE)
-
-
-def own_ordinal() -> int:
-    """Return the GPU of this process among the visible ones, as NVIDIA's driver numbers them."""
-    slot = gpu_slot()
-    if not slot:
-        return 0
-    names = [name for name, _ in visible_gpus()]
-    ordinals = gpus_of_slot(names, slot, 1)
-    return ordinals[0] if ordinals else 0
-
-
-def _number(variable: str) -> int | None:
-    text = os.environ.get(variable, "")
-    if not text:
-        return None
+    text = os.environ.get(GPUS_VARIABLE) or "1"
+    if text == ALL_VISIBLE:
+        return max(count_visible_gpus(), 1)
     is_number = text.isascii() and text.isdigit() and len(text) < 10
     if not is_number:
-        raise SettingsError(f"{variable} is {text[:20]!r}; set it to a whole number, or unset it")
-    return int(text)
+        raise SettingsError(f"{GPUS_VARIABLE} is {text[:20]!r}; set it to a whole number or {ALL_VISIBLE}, or unset it")
+    return int(text) or 1
+
+
+def count_visible_gpus() -> int:
+    """Return the number of GPUs that this process sees. PyTorch also counts those of AMD."""
+    torch = sys.modules.get("torch")
+    return len(visible_gpus()) if torch is None else int(torch.cuda.device_count())
 
 
 def _dotted(version: int) -> str:

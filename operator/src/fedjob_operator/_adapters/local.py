@@ -49,7 +49,7 @@ from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION, credential,
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import Forked, ForkServer, Invocation
-from fedjob_protocol._runtime.gpus import SLOT_VARIABLE, free_slot, gpus_variable
+from fedjob_protocol._runtime.gpus import GpuPool, gpus_needed, gpus_variable, showing_only
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.process import LISTENING_VARIABLE, Announcement, loopback_for
@@ -216,8 +216,7 @@ class LocalPods:
         self._settings = settings
         self._clock = clock
         self._children: dict[ProcessKey, _Child] = {}
-        self._gpu_slots: dict[ProcessKey, tuple[int, int]] = {}
-        """The first slot among the machine's GPUs, and their number, of each client that starts or runs."""
+        self._gpus = GpuPool(settings.environment)
         self._has_preloaded = False
         self.on_event: Callable[[], None] = lambda: None
         """Called whenever a process becomes ready or ends."""
@@ -234,7 +233,7 @@ class LocalPods:
         try:
             process = await self._spawn(job, action)
         except OSError as error:
-            self._gpu_slots.pop(key, None)
+            self._gpus.release(key)
             name = program_name(action.role, action.index)
             raise CallError(f"cannot start {name}: {error.strerror or error}") from error
         view = PodView(
@@ -292,6 +291,7 @@ class LocalPods:
             TERMINATION_LOG_VARIABLE: str(self._termination_log((action.role, action.index, action.ordinal))),
             "PYTHONUNBUFFERED": "1",
             **extra,
+            **await self._take_gpus(job, action),
         }
         is_first_aggregator = action.role is PodRole.AGGREGATOR and action.index == 0
         listening = settings.listening if is_first_aggregator else None
@@ -359,26 +359,24 @@ class LocalPods:
             **as_variables(CONFIG_VARIABLE, config.model_dump_json(by_alias=True, exclude_none=True)),
             "FEDJOB_STATE_DIR": str(settings.folder / "clients"),
             **ledger_variables(job),
-            **self._take_gpus(job, action),
         }
         return "fedjob_client", ["--host", loopback_for(host), "--port", "0"], extra
 
-    def _take_gpus(self, job: FederatedJob, action: CreatePod) -> dict[str, str]:
-        """Reserve the first free slots for a client, and return the variables that tell it so.
-
-        A slot is a number from which the client picks one of the machine's GPUs, so none is hidden or renumbered.
-        """
+    async def _take_gpus(self, job: FederatedJob, action: CreatePod) -> dict[str, str]:
+        """Return the variables that give a client or the evaluator its GPUs."""
+        if action.role is PodRole.EVALUATOR:  # it works between the trainings, so it holds none
+            requested = job.spec.evaluation.gpus
+            ranks = client_config(job, role=action.role, index=action.index).torchrun_processes
+            first = (await self._gpus.all())[: gpus_needed(requested, ranks)]
+            return showing_only(first) | gpus_variable(requested)
         if action.role is not PodRole.CLIENT:
             return {}
         group = client_group(job, action.index)
         if group.device is Device.CPU:
             return {}
         key = (action.role, action.index, action.ordinal)
-        count = max(group.gpus, 1)
-        self._gpu_slots.pop(key, None)
-        slot = free_slot(dict(self._gpu_slots.values()), count)
-        self._gpu_slots[key] = slot, count
-        return {SLOT_VARIABLE: str(slot), **gpus_variable(group.gpus)}
+        gpus = await self._gpus.take(key, gpus_needed(group.gpus, group.torchrun_processes))
+        return showing_only(gpus) | gpus_variable(group.gpus)
 
     def _registration(self, job: FederatedJob) -> dict[str, str]:
         """Return the aggregator's environment for clients that register themselves: groups and tokens."""
@@ -415,7 +413,7 @@ class LocalPods:
                 break
             self._read_line(child, line)
         code = await child.process.wait()
-        self._gpu_slots.pop(child.key, None)
+        self._gpus.release(child.key)
         if child.view.phase is PodPhase.STOPPING:
             self._remove(child)  # here, too, since `delete` may have been cancelled
         else:

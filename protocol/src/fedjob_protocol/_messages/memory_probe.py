@@ -33,7 +33,5 @@ class Need(Message):
     gpu_bytes: int = 0
     """The memory on each GPU that it uses."""
     gpus: int = 1
-    is_spread: bool = True
-    """False if it uses the first GPU, whichever one it is assigned."""
     can_share: bool = True
     """False if its trainer refuses to share a process."""

@@ -1,16 +1,22 @@
-"""The GPUs that belong to a client process.
+"""Divide a machine's GPUs among the client processes that a program starts.
 
-Client processes on one machine share its GPUs. Each has a *slot*, a number from which the *ordinals* of its GPUs, their
-indices in CUDA, follow.
+Each process sees only its own GPUs, through ``CUDA_VISIBLE_DEVICES``, and CUDA numbers them from 0. So every library
+computes on the right ones, as in a pod. The variable has to be set when the process starts, since CUDA reads it once.
 """
 
-from collections.abc import Mapping, Sequence
+import asyncio
+from collections import Counter
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final
+
+from fedjob_protocol._runtime.gpu_driver import VISIBLE_VARIABLE, gpus_to_divide
 
 GPUS_VARIABLE: Final = "FEDJOB_GPUS"
 """Environment variable with a client's number of GPUs. Older clients would refuse a new field in their config."""
+ALL_VISIBLE: Final = "visible"
+"""The value of `GPUS_VARIABLE` for a client that owns all the GPUs that it sees."""
 SLOT_VARIABLE: Final = "FEDJOB_GPU_SLOT"
-"""Environment variable with the place of a process among those that share a machine's GPUs, from 0."""
+"""Users' code takes this number, modulo that of the visible GPUs, for the index of its GPU. So it is always 0."""
 
 
 def gpus_variable(gpus: int) -> dict[str, str]:
@@ -18,25 +24,47 @@ def gpus_variable(gpus: int) -> dict[str, str]:
     return {GPUS_VARIABLE: str(gpus)} if gpus > 1 else {}
 
 
-def like_the_first(names: Sequence[str]) -> list[int]:
-    """Return the ordinals of the GPUs of the first one's type. Another type rounds differently, and changes results."""
-    return [ordinal for ordinal, name in enumerate(names) if name == names[0]]
+def showing_only(gpus: Sequence[str]) -> dict[str, str]:
+    """Return the environment of a process with some GPUs. If none is known, the process sees what its parent sees."""
+    visible = {VISIBLE_VARIABLE: ",".join(gpus)} if gpus else {}
+    return {SLOT_VARIABLE: "0", **visible}
 
 
-def gpus_of_slot(names: Sequence[str], slot: int, count: int) -> list[int]:
-    """Return the ordinals of up to ``count`` different GPUs for a slot; ``names`` are those of the visible ones.
-
-    Slots wrap around: with three GPUs, slot 2 and a count of 2 give the ordinals 2 and 0.
-    """
-    alike = like_the_first(names)
-    return [alike[(slot + offset) % len(alike)] for offset in range(min(count, len(alike)))]
+def gpus_needed(gpus: int, torchrun_processes: int | None) -> int:
+    """Return the number of GPUs that a client gets on a machine that has enough."""
+    return max(gpus, torchrun_processes or 1)
 
 
-def free_slot(taken: Mapping[int, int], count: int) -> int:
-    """Return the first of ``count`` free slots in a row; ``taken`` has the counts of other processes by their slot."""
-    first = 0
-    for slot, size in sorted(taken.items()):
-        if first + count <= slot:
-            break
-        first = slot + size
-    return first
+def trial_variables(environment: Mapping[str, str], gpus: int, torchrun_processes: int | None) -> dict[str, str]:
+    """Return the environment that gives a client on trial as many GPUs as it has in a run."""
+    first = gpus_to_divide(environment)[: gpus_needed(gpus, torchrun_processes)]
+    return showing_only(first) | gpus_variable(gpus)
+
+
+class GpuPool:
+    """The GPUs that an environment shows, and the processes that hold them. Several may share one."""
+
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._environment = environment
+        self._gpus: list[str] | None = None
+        self._asking = asyncio.Lock()
+        self._held: dict[Hashable, list[str]] = {}
+
+    async def all(self) -> list[str]:
+        """Return the GPUs as ``CUDA_VISIBLE_DEVICES`` names them. The first call asks the driver."""
+        async with self._asking:
+            if self._gpus is None:
+                self._gpus = await asyncio.to_thread(gpus_to_divide, self._environment)
+        return self._gpus
+
+    async def take(self, holder: Hashable, count: int) -> list[str]:
+        """Return the ``count`` GPUs with the fewest holders, or all if there are not so many."""
+        gpus = await self.all()
+        self.release(holder)
+        holders = Counter(gpu for held in self._held.values() for gpu in held)
+        self._held[holder] = sorted(gpus, key=holders.__getitem__)[:count]
+        return self._held[holder]
+
+    def release(self, holder: Hashable) -> None:
+        """Free the GPUs of a process that has ended."""
+        self._held.pop(holder, None)

@@ -193,7 +193,6 @@ def test_only_the_participants_of_a_round_are_at_their_peak():
 def test_the_processes_of_each_gpu_have_to_fit_into_it():
     machine = Machine(cores=64, memory_bytes=512 * GB, gpu_bytes=(16 * GB,) * 4)
     assert [chosen_for(a_need(1, gpu_bytes=7 * GB), clients, machine) for clients in (8, 80)] == [{}, {"a": 10}]
-    assert chosen_for(a_need(1, gpu_bytes=7 * GB, is_spread=False), 8, machine) == {"a": 4}
     assert chosen_for(a_need(1, gpu_bytes=7 * GB, gpus=2), 8, machine, gpus=2) == {"a": 2}
 
 

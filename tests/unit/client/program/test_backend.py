@@ -95,3 +95,23 @@ async def test_a_built_in_model_says_that_it_uses_one_of_two_gpus(monkeypatch):
     assert "idleGpus" not in await info_of()
     monkeypatch.setenv(GPUS_VARIABLE, "2")
     assert (await info_of())["idleGpus"].startswith("uses 1 of 2 GPUs, as the model")
+
+
+@pytest.mark.parametrize(
+    ("variables", "visible", "said", "is_in_status"),
+    [
+        ({"FEDJOB_POD_IPS": "10.0.0.1"}, 4, "sees 4 GPUs, but has not asked for them all", True),
+        ({}, 4, "set the variable FEDJOB_GPUS=visible", False),
+        ({"FEDJOB_POD_IPS": "10.0.0.1", GPUS_VARIABLE: "2"}, 1, "sees only 1 of 2 GPUs", True),
+        ({"FEDJOB_POD_IPS": "10.0.0.1", GPUS_VARIABLE: "2"}, 2, "", False),
+        ({"FEDJOB_POD_IPS": "10.0.0.1"}, 1, "", False),
+    ],
+)
+def test_a_client_tells_of_gpus_that_it_did_not_expect(monkeypatch, caplog, variables, visible, said, is_in_status):
+    monkeypatch.setattr(backend, "count_visible_gpus", lambda: visible)
+    monkeypatch.setattr(backend, "_miscounted_gpus", backend._miscounted_gpus.__wrapped__)
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    idle = gpu_use(a_config(device="Auto", trainer="own:Trainer"), SimpleNamespace(backend="gpu"))["idle_gpus"]
+    assert (said in caplog.text) if said else not caplog.text
+    assert (said in idle) if is_in_status else idle is None

@@ -1,4 +1,4 @@
-"""The clients of a local run get slots among the machine's GPUs."""
+"""The clients of a local run see only their own GPUs."""
 
 import asyncio
 import os
@@ -9,13 +9,15 @@ import pytest
 from fedjob_operator._adapters import local
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._runtime import gpu_driver
 from fedjob_protocol._runtime.forkserver import Forked
 from tests.support.builders import EPOCH, a_job
 from tests.support.waiting import async_wait_until
 
 
 @pytest.mark.skipif(not local.HAS_FORK_SERVER, reason="it replaces the fork server")
-async def test_each_client_gets_the_first_free_slots_and_sees_all_gpus(tmp_path):
+async def test_each_client_sees_only_the_least_used_gpus(tmp_path, monkeypatch):
+    monkeypatch.setattr(gpu_driver, "gpus_of_first_type", lambda _: dict.fromkeys("523", 1 << 30))
     started = []
 
     async def start(invocation, *_):
@@ -24,7 +26,7 @@ async def test_each_client_gets_the_first_free_slots_and_sees_all_gpus(tmp_path)
         return started[-1][1]
 
     (tmp_path / "logs").mkdir()
-    forks, visible = SimpleNamespace(start=start, load=lambda _: None), {"CUDA_VISIBLE_DEVICES": "2,3"}
+    forks, visible = SimpleNamespace(start=start, load=lambda _: None), {"CUDA_VISIBLE_DEVICES": "5,2,3"}
     settings = local.LocalSettings(folder=tmp_path, trainer_path=str(tmp_path), forks=forks, environment=visible)
     pods = local.LocalPods(settings, clock=lambda: EPOCH)
     groups = [{"name": "a", "gpus": 2}, {"name": "b", "device": "CPU"}, {"name": "c"}, {"name": "d"}]
@@ -34,9 +36,10 @@ async def test_each_client_gets_the_first_free_slots_and_sees_all_gpus(tmp_path)
     started[0][1].settle(0)
     await async_wait_until(lambda: pods.pods()[0].exit, "the end of client 0")
     await pods.create(job, CreatePod(role=PodRole.CLIENT, index=3, ordinal=0))
+    await pods.create(job, CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0))
     for _, process in started:
         process.settle(0)
     await pods.close()
-    told = [(environment.get("FEDJOB_GPU_SLOT"), environment.get("FEDJOB_GPUS")) for environment, _ in started]
-    assert told == [("0", "2"), (None, None), ("2", None), ("0", None)]
-    assert all(environment["CUDA_VISIBLE_DEVICES"] == "2,3" for environment, _ in started)
+    told = [(environment["CUDA_VISIBLE_DEVICES"], environment.get("FEDJOB_GPUS")) for environment, _ in started]
+    assert told == [("5,2", "2"), ("5,2,3", None), ("3", None), ("5", None), ("5", None)]
+    assert [environment.get("FEDJOB_GPU_SLOT") for environment, _ in started] == ["0", None, "0", "0", "0"]

@@ -20,7 +20,7 @@ from typing import Any, Final
 from fedjob_client._files.folders import trial_folder
 from fedjob_client.settings import Settings, prepare_environment
 from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need, NeedQuestion
-from fedjob_protocol._runtime.gpus import gpus_variable
+from fedjob_protocol._runtime.gpus import trial_variables
 from fedjob_protocol._runtime.process import log_to_stderr
 from fedjob_protocol.config import Device
 from fedjob_protocol.training import TrainingConfig
@@ -75,7 +75,6 @@ def measure(question: NeedQuestion) -> Need:
         resting_bytes=int(MARGIN * (resting + in_transfer)),
         gpu_bytes=0 if config.device is Device.CPU else _gpu_bytes(trainer, unmeasured),
         gpus=len(script_processes or processes),
-        is_spread=hasattr(trainer, "_fedjob_is_placed_by_us") and trainer._fedjob_is_placed_by_us(),  # noqa: SLF001
         can_share=loader.hosting_problem is None,
     )
 
@@ -126,7 +125,7 @@ def main() -> None:
     log_to_stderr("error")
     prepare_environment(os.environ)
     question = NeedQuestion.model_validate_json(sys.stdin.read())
-    os.environ.update(gpus_variable(question.gpus))
+    os.environ.update(trial_variables(os.environ, question.gpus, question.config.torchrun_processes))
     with redirect_stdout(sys.stderr), trial_folder(question.config):
         need = measure(question)
     sys.stdout.write(f"\n{need.model_dump_json(by_alias=True)}\n")  # a trainer's own output may lack its last newline

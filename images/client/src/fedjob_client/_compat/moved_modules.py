@@ -10,6 +10,7 @@ SPLIT: Final[dict[str, list[str]]] = {
     "._checks.member": ["._compat.renamed"],
     "._datasets.csv_table": ["._datasets.csv_parameters"],
     "._datasets.table": ["._datasets.csv_table", "._datasets.csv_parameters", "._datasets.reading.limits"],
+    "._gpu": ["._compat.gpu_slots"],
     "._lifecycle.attributes": ["._compat.lifecycle"],
     "._policy.policy": ["._compat.renamed"],
     "._program.routes": [

@@ -3,21 +3,21 @@
 The trainer of the built-in models calls `choose_training` when it is created. Regressions need Numba's CUDA support,
 and networks need PyTorch; either is first compared with the CPU on a few examples. After any problem, ``GPU`` fails,
 and ``Auto`` uses the CPU and keeps the reason. A *link* is the name of a regression's kernel.
-*Simple* trainings are those of a client without a job, and an *ordinal* is the index of a GPU.
+*Simple* trainings are those of a client without a job.
 """
 
 import importlib.util
 import logging
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from functools import cache
 from importlib import metadata
 from typing import Any, Final, Literal, TypeAlias
 
 import numpy as np
 
-from fedjob_client._gpu import ask_driver, check_driver_for, cuda_available, is_simulated, own_ordinal
+from fedjob_client._gpu import ask_driver, check_driver_for, cuda_available, is_simulated
 from fedjob_client._models.cnn import Cnn
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.logistic import LogisticRegression
@@ -79,7 +79,7 @@ def check_gpu_for_networks() -> None:
         )
     from fedjob_client.torch._device import check_torch_gpu  # noqa: PLC0415 - seconds, and some hundred MiB
 
-    check_torch_gpu(f"cuda:{own_ordinal()}")
+    check_torch_gpu()
 
 
 def simple_backend(device: Device) -> Literal["cpu", "gpu"]:
@@ -181,9 +181,8 @@ def _network(model: Model, train: Split, *, is_checked: bool = False) -> TrainOn
         check_gpu_for_networks()
     from fedjob_client._cuda.networks import GpuNetwork  # noqa: PLC0415 - imports PyTorch
 
-    ordinal = own_ordinal()
     with _errors_as_unavailable():
-        network = GpuNetwork(model, train, device=f"{NETWORKS_DEVICE}:{ordinal}" if ordinal else NETWORKS_DEVICE)
+        network = GpuNetwork(model, train, device=NETWORKS_DEVICE)
         if not is_checked:
             network.try_out()
     return network.train
@@ -202,26 +201,15 @@ def _regression(model: Model, train: Split, classes: int | None, *, is_checked: 
         from fedjob_client._cuda.kernels import shape_of  # noqa: PLC0415
 
     shape = shape_of(train.x.shape[1], scores_per_example)
-    ordinal = own_ordinal()
-    with _on_gpu(ordinal):
-        gradient = GpuGradient(link, train, shape)
-        if not is_checked:
-            with _errors_as_unavailable():
-                try_out(link, model, shape)
+    gradient = GpuGradient(link, train, shape)
+    if not is_checked:
+        with _errors_as_unavailable():
+            try_out(link, model, shape)
 
     def training(params: Params, config: TrainConfig, validate: Validate | None) -> tuple[Params, Metrics]:
-        with _on_gpu(ordinal):
-            return descend(model, gradient, GradientDescent(params, model, config), len(train), config, validate)
+        return descend(model, gradient, GradientDescent(params, model, config), len(train), config, validate)
 
     return training
-
-
-def _on_gpu(ordinal: int) -> AbstractContextManager[Any]:
-    """Select Numba's GPU for a block. Each thread starts with the first, and a trainer is created in another thread."""
-    if not ordinal:
-        return nullcontext()
-    gpu: AbstractContextManager[Any] = importlib.import_module("numba.cuda").gpus[ordinal]
-    return gpu
 
 
 @contextmanager

@@ -24,10 +24,12 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_client._files.folders import has_own_code
+from fedjob_client._gpu import requested_gpus
 from fedjob_client._policy.data_files import data_version
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
 from fedjob_client._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import SettingsError
 from fedjob_client.settings import INDEX_VARIABLE
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._federation.routes import PASS_VARIABLE
@@ -37,6 +39,7 @@ from fedjob_protocol._registry.workloads import modules_of_job, modules_of_part
 from fedjob_protocol._runtime.concurrency import cancel_all
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import CLIENT_MODULES, ForkServer, Invocation
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, GpuPool, gpus_needed, showing_only
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS
@@ -112,6 +115,7 @@ class Members:
         self._changed = changed
         self._running: dict[str, _Running] = {}
         self._forks = ForkServer(_inherited_environment(), MEMBER_MODULES)  # it starts with its first member
+        self._gpus = GpuPool(os.environ)
 
     @property
     def running(self) -> frozenset[str]:
@@ -143,11 +147,25 @@ class Members:
     async def _run(self, launch: Launch, log: "_MemberLog", stop: asyncio.Event) -> int | None:
         """Run a member once; return its exit code, or ``None`` if it was told to stop."""
         config = launch.mandate.config
-        if not HAS_FORK_SERVER or config.project is None or config.trainer is not None:
-            async with _working_folder(launch) as variables:
-                return await _run_new(launch, log, stop, variables)
-        self._forks.load(modules_of_job(("statistics", "trainer"), config.site_algorithm.name))
-        return await _run_forked(self._forks, launch, log, stop)
+        try:
+            gpus = await self._take_gpus(launch)
+            if not HAS_FORK_SERVER or config.project is None or config.trainer is not None:
+                async with _working_folder(launch) as variables:
+                    return await _run_new(launch, log, stop, variables | gpus)
+            self._forks.load(modules_of_job(("statistics", "trainer"), config.site_algorithm.name))
+            return await _run_forked(self._forks, launch, log, stop, gpus)
+        finally:
+            self._gpus.release(launch.mandate.folder)
+
+    async def _take_gpus(self, launch: Launch) -> dict[str, str]:
+        """Return the variables that give a member its GPUs."""
+        config = launch.mandate.config
+        if not config.traits.trains or os.environ.get(GPUS_VARIABLE) == ALL_VISIBLE:
+            return {}
+        gpus = await self._gpus.take(launch.mandate.folder, gpus_needed(requested_gpus(), config.torchrun_processes))
+        if len(gpus) < len(await self._gpus.all()):
+            _log.info("job %s: its member gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
+        return showing_only(gpus)
 
     async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
         log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
@@ -158,7 +176,7 @@ class Members:
             began = time.monotonic()
             try:
                 code = await self._run(launch, log, stop)
-            except (OSError, ValueError) as error:
+            except (OSError, ValueError, SettingsError) as error:
                 code = 1
                 log.last = str(error)
             if code is None:  # it was told to stop
@@ -250,8 +268,11 @@ class _MemberProcess(asyncio.SubprocessProtocol):
         self.closed.set_result(None)
 
 
-async def _run_forked(forks: ForkServer, launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | None:
+async def _run_forked(
+    forks: ForkServer, launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]
+) -> int | None:
     arguments, environment = _prepare(launch)
+    environment |= variables
     invocation = Invocation(name="member", module=MODULE, arguments=arguments, environment=environment, folder=".")
     member = await forks.start(invocation, errors=None)
     exited = asyncio.create_task(member.wait())

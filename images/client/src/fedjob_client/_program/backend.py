@@ -4,10 +4,13 @@ The device and that reason are the client's *placement*, which the job's status 
 after the *survey*, which compares the sites' columns before round 1. Until then, its placement is a forecast.
 """
 
+import logging
+import os
+from functools import cache
 from typing import Any, Final, Literal, TypeAlias
 
 from fedjob_client._cuda.choice import expected_problem, simple_problem
-from fedjob_client._gpu import requested_gpus
+from fedjob_client._gpu import count_visible_gpus, requested_gpus
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.training import trainer_backend
 from fedjob_client._training.wrappers import table_of
@@ -16,7 +19,8 @@ from fedjob_client.trainer import Trainer
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._runtime.gpu_driver import may_have_gpus
-from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
+from fedjob_protocol.config import POD_IPS_VARIABLE, ClientConfig, Device, Role
 from fedjob_protocol.wire import MAX_MESSAGE
 
 Placement: TypeAlias = tuple[Literal["cpu", "gpu"], str | None]
@@ -24,6 +28,8 @@ Placement: TypeAlias = tuple[Literal["cpu", "gpu"], str | None]
 
 UNTOLD: Final = 'the trainer does not say that it uses a GPU; if it does, give it the attribute backend = "gpu"'
 NO_DEVICE: Final = "the container has no device of a GPU; check its runtimeClassName, and the node's device plugin"
+
+_log = logging.getLogger(__name__)
 
 
 def lab_placement(device: Device) -> Placement:
@@ -59,6 +65,9 @@ def gpu_use(config: ClientConfig, trainer: Trainer) -> dict[str, Any]:
     may_train_on_gpu = config.device is not Device.CPU and config.traits.trains
     names_no_backend = may_train_on_gpu and not hasattr(inner, "backend")
     idle = idle_gpus(config, trainer)
+    if trainer_backend(trainer) == "gpu" and (mismatch := _miscounted_gpus(config.torchrun_processes)):
+        is_in_pod_of_job = POD_IPS_VARIABLE in os.environ  # a site does not tell what its machine has
+        idle = mismatch if is_in_pod_of_job else idle
     return {
         "idle_gpus": None if idle is None else idle[:MAX_MESSAGE],
         "is_backend_unknown": names_no_backend and may_have_gpus(),
@@ -78,6 +87,22 @@ def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
     # Our PyTorch trainers know how many they use.
     trainer_report: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
     return trainer_report
+
+
+@cache  # logs once
+def _miscounted_gpus(torchrun_processes: int | None) -> str | None:
+    """Say so if this process sees other GPUs than it was told of. It cannot know whether further ones are its own."""
+    visible = count_visible_gpus()
+    requested = requested_gpus()
+    if GPUS_VARIABLE not in os.environ and visible > (torchrun_processes or 1):
+        remedy = f"if they are its own, set the variable {GPUS_VARIABLE}={ALL_VISIBLE}"
+        problem = f"sees {visible} GPUs, but has not asked for them all; {remedy}"
+    elif POD_IPS_VARIABLE in os.environ and 0 < visible < requested:
+        problem = f"sees only {visible} of {requested} GPUs, as with several slices of one card; request {visible}"
+    else:
+        return None
+    _log.warning("this client %s", problem)
+    return problem
 
 
 def _uses_numpy(config: ClientConfig) -> bool:

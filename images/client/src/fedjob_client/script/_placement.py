@@ -7,7 +7,6 @@ from typing import Any
 
 import torch
 
-from fedjob_client._gpu import gpu_slot
 from fedjob_client.errors import GpuUnavailableError
 from fedjob_client.torch._device import choose_device
 from fedjob_protocol.config import Device
@@ -17,7 +16,7 @@ from fedjob_protocol.config import Device
 def own_device(wanted: Device) -> Any:
     """Return this process's device, and let ``"cuda"`` mean it; raise `GpuUnavailableError`."""
     rank = os.environ.get("LOCAL_RANK")
-    device, _ = choose_device(wanted, gpu_slot if rank is None else lambda: int(rank))
+    device, _ = choose_device(wanted, lambda: None if rank is None else int(rank))
     if device.type != "cuda":
         return device
     if rank is not None:  # scripts and frameworks take this number for their GPU's

@@ -1,11 +1,11 @@
 """Choose PyTorch's device, and observe where a training computes.
 
-A `TorchTrainer` calls `choose_device` with the manifest's ``device: GPU | Auto | CPU`` when it is created. If several
-client processes share a machine, each has a number, its *slot*, which spreads them over the GPUs. `devices_of_steps`
-lets the client report a user's loop that leaves its GPU idle.
+A `TorchTrainer` calls `choose_device` with the manifest's ``device: GPU | Auto | CPU`` when it is created.
+It sees only its client's GPUs. `devices_of_steps` and `gpus_with_memory` let the client report idle GPUs.
 """
 
 import logging
+import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -14,9 +14,9 @@ from typing import Any, Final
 import torch
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
-from fedjob_client._gpu import ask_driver, check_driver_for, cuda_available, gpu_slot, requested_gpus
+from fedjob_client._gpu import ask_driver, check_driver_for, cuda_available, requested_gpus
 from fedjob_client.errors import GpuUnavailableError, one_line
-from fedjob_protocol._runtime.gpus import gpus_of_slot
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
 from fedjob_protocol.config import Device
 
 ELSEWHERE: Final = "other processes"
@@ -46,7 +46,7 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
 
     Args:
         device: The manifest's setting.
-        slot: Returns the index of this process among those that share the GPUs. Called only with several GPUs.
+        slot: Returns the index of this process among those of its client. Called only with several GPUs.
 
     Raises:
         GpuUnavailableError: A GPU is required and cannot be used.
@@ -54,10 +54,9 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
     if device is Device.CPU:
         return torch.device("cpu"), None
     chosen = torch.device("cuda")
-    has_several_gpus = torch.cuda.is_available() and torch.cuda.device_count() > 1
-    if has_several_gpus and (place := slot()) is not None:
-        ordinals = gpus_of_slot(_gpu_names(), place, 1)
-        chosen = torch.device("cuda", ordinals[0])
+    count = torch.cuda.device_count() if torch.cuda.is_available() else 0
+    if count > 1 and (place := slot()) is not None:
+        chosen = torch.device("cuda", place % count)
     try:
         check_torch_gpu(chosen)
     except GpuUnavailableError as error:
@@ -65,8 +64,8 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
             raise GpuUnavailableError(f"device is GPU, but PyTorch finds none: {error}; or use Auto or CPU") from error
         _log.log(logging.WARNING if cuda_available() else logging.INFO, "device: Auto: computing on the CPU: %s", error)
         return torch.device("cpu"), str(error)
-    if chosen.index is not None:
-        _load_stored_tensors_to(chosen.index)
+    if count == 1 or chosen.index is not None:
+        _load_stored_tensors_to(chosen.index or 0)
     return chosen, None
 
 
@@ -75,22 +74,33 @@ def rank_devices(first: Any) -> list[Any]:
 
     There are fewer if the machine lacks some. On the CPU, that device is repeated for each requested GPU.
     """
-    if first.type != "cuda" or requested_gpus() == 1:
-        return [first] * requested_gpus()
-    if (slot := gpu_slot()) is not None and first.index is not None:
-        ordinals = gpus_of_slot(_gpu_names(), slot, requested_gpus())
-    else:
-        ordinals = [*range(min(requested_gpus(), torch.cuda.device_count()))]
-    return [torch.device("cuda", ordinal) for ordinal in ordinals]
+    count = usable_gpus(first)
+    if first.type != "cuda" or count == 1:
+        return [first] * count
+    return [torch.device("cuda", ordinal) for ordinal in range(count)]
 
 
-def _gpu_names() -> list[str]:
-    return [torch.cuda.get_device_name(ordinal) for ordinal in range(torch.cuda.device_count())]
+def usable_gpus(device: Any) -> int:
+    """Return how many of the requested GPUs a trainer could use; on the CPU, how many it would have."""
+    if device.type == "cuda":
+        return min(requested_gpus(), torch.cuda.device_count())
+    return 1 if os.environ.get(GPUS_VARIABLE) == ALL_VISIBLE else requested_gpus()
+
+
+def gpus_with_memory() -> int:
+    """Return the number of GPUs on which this process has ever had a tensor."""
+    return sum(torch.cuda.max_memory_allocated(ordinal) > 0 for ordinal in range(torch.cuda.device_count()))
+
+
+def is_on_one_device(model: Any) -> bool:
+    """Return whether a module neither has its parameters on several devices nor copies itself to them."""
+    has_copies = any(isinstance(layer, torch.nn.DataParallel) for layer in model.modules())
+    return not has_copies and len({item.device for item in model.parameters()}) < 2
 
 
 @cache
 def _load_stored_tensors_to(ordinal: int) -> None:
-    """Make ``torch.load`` put GPU tensors on this GPU. Before a restart, the client may have stored them on another."""
+    """Make ``torch.load`` put GPU tensors on this GPU. They may have been stored on one that it does not see."""
 
     def restore(storage: Any, location: str) -> Any:
         return storage.cuda(ordinal) if location.startswith("cuda") else None

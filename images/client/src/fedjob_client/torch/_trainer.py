@@ -20,7 +20,7 @@ from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 import torch
 
 from fedjob_client._datasets.media.examples import LazyExamples
-from fedjob_client._gpu import gpu_slot, named
+from fedjob_client._gpu import named
 from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
@@ -33,14 +33,21 @@ from fedjob_client.torch._classification import default_loss, default_metrics, d
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._counting import default_count, with_checked_counts
 from fedjob_client.torch._determinism import reproducible as reproducible  # noqa: PLC0414 - released here
-from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps, rank_devices
+from fedjob_client.torch._device import (
+    ELSEWHERE,
+    choose_device,
+    devices_of_steps,
+    gpus_with_memory,
+    is_on_one_device,
+    rank_devices,
+    usable_gpus,
+)
 from fedjob_client.torch._difference import TensorSnapshot
 from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._late_adapters import refusing_adapters
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
 from fedjob_client.torch._pictures import Pictures
-from fedjob_client.torch._placement import chooses_gpus, gpus_with_memory, usable_gpus
 from fedjob_client.torch._proximal import check_term, each_step
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._shortcuts import PlainSgd, in_whole_batches
@@ -108,9 +115,8 @@ class TorchTrainer:
         require(Feature.TRAINER)
         self.context = context
         self.device, self.device_problem = context.once(
-            ("device", context.device), lambda: choose_device(context.device, self.__slot)
+            ("device", context.device), lambda: choose_device(context.device)
         )
-        self.__select_device()
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
@@ -447,26 +453,6 @@ class TorchTrainer:
         """Return whether the trainer's class overrides any of some methods."""
         return any(getattr(type(self), name) is not getattr(TorchTrainer, name) for name in methods)
 
-    def _fedjob_is_placed_by_us(self) -> bool:
-        """Return whether the trainer computes where `device` says, as far as its source tells."""
-        has_own_loop = self._fedjob_has_own("fit", "train")
-        if self.splits_batches and not has_own_loop:
-            return True
-        return not chooses_gpus(type(self), has_own_loop=has_own_loop)
-
-    def __slot(self) -> int | None:
-        """Return this process's number among those that share the machine's GPUs, if we may choose its GPU."""
-        return gpu_slot() if self._fedjob_is_placed_by_us() else None
-
-    def __select_device(self) -> None:
-        """Let ``"cuda"`` mean the trainer's GPU. Each thread has its own current one."""
-        if (
-            gpu_slot() is not None
-            and getattr(self.device, "index", None) is not None
-            and self._fedjob_is_placed_by_us()
-        ):
-            torch.cuda.set_device(self.device)
-
     def _fedjob_idle_gpus(self) -> str | None:
         """Say which share of several requested GPUs it uses, and the remedy; ``None`` if it may use them all."""
         usable = usable_gpus(self.device)
@@ -474,11 +460,11 @@ class TorchTrainer:
         if usable < 2:
             return None
         if self.context.role != "Trainer":
-            is_known = not self._fedjob_has_own("evaluate") and self._fedjob_is_placed_by_us()
+            is_known = not self._fedjob_has_own("evaluate") and is_on_one_device(self.model)
             return f"uses 1 of {usable} GPUs; set evaluation.gpus: 1" if is_known else None
         has_own_loop = self._fedjob_has_own("fit", "train")
         trains_on_one_device = not (self.splits_batches or has_own_loop)
-        if used is None and trains_on_one_device and self._fedjob_is_placed_by_us():
+        if used is None and trains_on_one_device and is_on_one_device(self.model):
             used = 1
         if not used or used >= usable:
             return None
@@ -528,7 +514,6 @@ class TorchTrainer:
         self._fedjob_first_modes = {layer: layer.training for layer in self.model.modules()}
 
     def _fedjob_ensure_constructed(self) -> None:
-        self.__select_device()
         if self._fedjob_first_modes is None:  # it was created without make_trainer
             self._fedjob_end_construction()
 

@@ -4,13 +4,12 @@ Perceptrons use PyTorch, and regressions a Numba kernel. Before its first use in
 model, and the result is compared with the CPU's. So a faulty GPU or library gives an error, and not a wrong model.
 """
 
-from functools import cache, partial
+from functools import cache
 from typing import Final
 
 import numpy as np
 
 from fedjob_client._cuda import choice
-from fedjob_client._gpu import own_ordinal
 from fedjob_client._models.mlp import Mlp, MlpParameters
 from fedjob_client._models.model import Model
 from fedjob_client._vectorize.dense.stacked_batches import BatchPlan, chunks
@@ -33,23 +32,21 @@ def descent_on_gpu(model: Model) -> type[StackedDescent] | None:
     has_regression_kernel = type(model) in choice.LINKS
     if type(model) is not Mlp and not has_regression_kernel:
         return None
-    return _checked(type(model), own_ordinal(), choice.NETWORKS_DEVICE)
+    return _checked(type(model), choice.NETWORKS_DEVICE)
 
 
 @cache
-def _checked(model: type[Model], ordinal: int, device: str) -> type[StackedDescent]:
-    """Create a subclass that is bound to the GPU with this ordinal, or number, and try it out."""
+def _checked(model: type[Model], device: str) -> type[StackedDescent]:
+    """Create a subclass for a model, and try it out."""
     descent_class: type[StackedDescent]
     if model is Mlp:
         from fedjob_client._vectorize.cuda.stacked_networks import StackedNetworks  # noqa: PLC0415 - imports PyTorch
 
-        torch_device = f"{device}:{ordinal}" if ordinal else device
-        descent_class = type("OnGpu", (StackedNetworks,), {"device": torch_device})
+        descent_class = type("OnGpu", (StackedNetworks,), {"device": device})
     else:
         from fedjob_client._vectorize.cuda.stacked_regressions import StackedRegressions  # noqa: PLC0415 - imports Numba
 
-        on_device = partial(choice._on_gpu, ordinal)  # noqa: SLF001 - of this package
-        descent_class = type("OnGpu", (StackedRegressions,), {"link": choice.LINKS[model], "on_device": on_device})
+        descent_class = type("OnGpu", (StackedRegressions,), {"link": choice.LINKS[model]})
     with choice._errors_as_unavailable():  # noqa: SLF001 - it turns any error into `GpuUnavailableError`
         tiny_model = Mlp(MlpParameters(hidden_sizes=(4,))) if model is Mlp else model()
         _try_out(descent_class, tiny_model)

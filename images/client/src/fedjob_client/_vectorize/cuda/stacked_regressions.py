@@ -76,13 +76,6 @@ class StackedRegressions(StackedDescent):
     """Trains linear, logistic or softmax regressions without class weights; `link` names which."""
 
     link: str
-    on_device: Callable[[], Any]
-    """Returns a context in which Numba uses the client's GPU."""
-
-    @override
-    def run(self, chunk: Chunk, check_cancelled: Callable[[], None]) -> tuple[Array, Array]:
-        with type(self).on_device():
-            return super().run(chunk, check_cancelled)
 
     @override
     def _gradient_of(self, chunk: Chunk) -> Callable[[int, int], None]:
