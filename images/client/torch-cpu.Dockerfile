@@ -14,11 +14,12 @@ RUN python3 -m venv /build/tools \
     && RATTLER_CACHE_DIR=/build/cache /build/tools/bin/python conda_packages.py install requirements/image-client-torch-cpu /opt/fedjob \
     && if [ -e /etc/ssl/certs/ca-certificates.crt ]; then ln -sf /etc/ssl/certs/ca-certificates.crt /opt/fedjob/ssl/cert.pem; fi \
     && rm -rf /build/cache
-# Pods cannot write bytecode, so each start would compile the modules for which conda brings none, or an outdated one.
-RUN /opt/fedjob/bin/python -m compileall -q -x '/(site-packages|tests?)/' "$(/opt/fedjob/bin/python -c 'import os; print(os.path.dirname(os.__file__))')"
 COPY requirements/image-client-torch-cpu.txt requirements/
 RUN /opt/fedjob/bin/pip install --quiet --no-deps --require-hashes -r requirements/image-client-torch-cpu.txt \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} +
+# Pods cannot write bytecode, and that of conda's packages is stale once they are installed. So each start would compile
+# the standard library and PyTorch. One file of PyTorch has the syntax of Python 3.12.
+RUN /opt/fedjob/bin/python -m compileall -q -j 0 -x '/(tests?/|py312_)' "$(/opt/fedjob/bin/python -c 'import os; print(os.path.dirname(os.__file__))')"
 
 FROM packages AS programs
 COPY VERSION LICENSE hatch_build.py ./
