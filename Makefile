@@ -43,7 +43,7 @@ DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
 REGISTRY ?= fedjob.invalid
 TAG ?= $(shell cat VERSION)
-IMAGE_FOLDERS := operator images/client images/aggregator images/server
+IMAGE_FOLDERS := operator images/client images/aggregator images/server images/code
 DOCKER_BUILD = $(if $(PUSH),mkdir -p build &&) $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(IMAGE_PLATFORMS:%=--platform %) $(if $(PYTHON_BASE),--build-arg BASE=$(PYTHON_BASE)) --build-arg VERSION=$(TAG)
 # With PUSH=1, images are pushed with SBOM and provenance, and build/IMAGE.json has their digests.
 PUSH_FLAGS = $(if $(PUSH),--push --sbom=true --provenance=mode=max --metadata-file build/$(1).json)
@@ -80,7 +80,7 @@ demo: $(VENV)/.run ## Set everything up and run a federated job: 5 clients, 20 r
 lab: $(VENV)/.run ## Start three clients (8001-8003) and an aggregator (9000) to talk to with curl
 	@$(BIN)/fedjob lab $(ARGS)
 
-images: $(if $(filter 1,$(TORCH)),image-torch image-torch-cpu) ## Build the images of operator, client, aggregator and server; TORCH=1 adds both with PyTorch; REGISTRY=registry.example.org/me names yours (needs docker)
+images: $(if $(filter 1,$(TORCH)),image-torch image-torch-cpu) ## Build the images of operator, client, aggregator, server and code; TORCH=1 adds both with PyTorch; REGISTRY=registry.example.org/me names yours (needs docker)
 	@for program in $(IMAGE_FOLDERS); do \
 	  $(DOCKER_BUILD) $(call PUSH_FLAGS,$${program#images/}) \
 	    --file $$program/Dockerfile $$(test $$program != images/client || echo --target client) \

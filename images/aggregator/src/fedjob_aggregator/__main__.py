@@ -5,10 +5,12 @@ import os
 from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
+from fedjob_protocol._user_code.packages.activation import use_packages
 
 
 def main() -> None:
     """Run the command."""
+    use_packages(os.environ)
     hold_lifeline(os.environ)
     os.environ.update(user_variables(os.environ))
     with collector_paused():

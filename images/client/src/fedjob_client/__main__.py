@@ -7,11 +7,13 @@ from fedjob_protocol._runtime.environment import FIXED_HASH_SEED, HASH_SEED_VARI
 from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
+from fedjob_protocol._user_code.packages.activation import use_packages
 
 
 def main() -> None:
     """Run the program. Watch the parent process first, since the imports take time."""
     _fix_hash_seed()
+    use_packages(os.environ)
     hold_lifeline(os.environ)  # ends this process with its parent, if the parent has asked for that
     os.environ.update(user_variables(os.environ))
     with collector_paused():

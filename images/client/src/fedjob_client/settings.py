@@ -36,7 +36,7 @@ from fedjob_protocol._runtime.environment import HUB_KERNELS_VARIABLE
 from fedjob_protocol._runtime.long_variables import long_variable
 from fedjob_protocol._runtime.options import NO_OPTION, CommaSeparated, ServerSettings, between
 from fedjob_protocol._runtime.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
-from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, ConfigWithCode
+from fedjob_protocol._user_code.settings import ConfigWithCode, has_code
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
 
 INDEX_VARIABLE: Final = "FEDJOB_CLIENT_INDEX"
@@ -202,8 +202,7 @@ def read_config(environment: Mapping[str, str]) -> ClientConfig | None:
         return None
     try:
         text = long_variable(environment, CONFIG_VARIABLE)
-        has_user_code = ARCHIVE_VARIABLE in environment
-        config_class = ConfigWithCode if has_user_code else ClientConfig
+        config_class = ConfigWithCode if has_code(environment) else ClientConfig
         return config_class.model_validate_json(text)
     except ValidationError as problem:
         raise SettingsError(f"{CONFIG_VARIABLE}: {describe(problem, ClientConfig)}") from None

@@ -1,6 +1,7 @@
 """Carry a user's trainer or algorithm to the pods of a job, without building an image.
 
-The command line finds the files with `imports`, and packs them into an archive. A pod unpacks it with `folder`. Start
-with `archive`. `scripts` finds a trainer that is a script. On one machine, `workspace` gives each client a working
-folder, as a pod does. Nothing here runs the user's code. This folder may import all of the protocol but `_federation`.
+The files come from `git`, or in an `archive` that the command line has packed after following their `imports`. A pod
+works in a copy of them, which `folder` makes. `packages` installs their `requirements`. Start with `preparation`.
+`scripts` finds a trainer that is a script. On one machine, `workspace` gives each client a working folder, as a pod
+does. Nothing here runs the user's code. This folder may import all of the protocol but `_federation`.
 """

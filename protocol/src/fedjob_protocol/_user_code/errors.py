@@ -20,9 +20,14 @@ class CodeError(FedJobError):
         self.reason = reason
 
 
+def without_credentials(output: str) -> str:
+    """Return the output of a tool without the user and the password of any URL."""
+    return _USER_IN_URL.sub(r"\1", output)
+
+
 def quoted(output: str) -> str:
     """Return the output of a tool as one short line, without the credentials of any URL."""
-    line = " ".join(printable(word) for word in _USER_IN_URL.sub(r"\1", output).split())
+    line = " ".join(printable(word) for word in without_credentials(output).split())
     if len(line) <= MAX_QUOTED:
         return line
     half = MAX_QUOTED // 2  # tools put the subject first and the cause last

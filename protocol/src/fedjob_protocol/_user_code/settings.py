@@ -3,7 +3,7 @@
 Code that needs further libraries or large files has to be in an image instead, for which `dockerfile` gives the recipe.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from fedjob_protocol._codes.routes import __version__
@@ -14,6 +14,8 @@ ARCHIVE_KEY: Final = "code.tar.gz"
 """Key in the ConfigMap."""
 ARCHIVE_VARIABLE: Final = "FEDJOB_CODE_ARCHIVE"
 DIGEST_VARIABLE: Final = "FEDJOB_CODE_DIGEST"
+FETCHED_VARIABLE: Final = "FEDJOB_CODE_FETCHED"
+"""Environment variable with the folder into which an earlier container of the pod has written the code."""
 FLOWER_PACKAGE: Final = "fedjob_client.flower"
 
 
@@ -22,6 +24,11 @@ class ConfigWithCode(ClientConfig):
 
     needs_code: bool = False
     """Never run a trainer of the image. A client that cannot unpack code refuses this field."""
+
+
+def has_code(environment: Mapping[str, str]) -> bool:
+    """Return whether the pod with this environment gets code."""
+    return ARCHIVE_VARIABLE in environment or FETCHED_VARIABLE in environment
 
 
 def entry_modules(trainer: str, apps: Iterable[object]) -> list[str]:

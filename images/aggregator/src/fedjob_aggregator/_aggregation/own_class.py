@@ -12,7 +12,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._steps.loading import extend_path, import_class
 from fedjob_protocol._user_code.folder import enter_code_folder
-from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE
+from fedjob_protocol._user_code.settings import has_code
 
 _log = logging.getLogger(__name__)
 
@@ -41,8 +41,7 @@ def import_own_class(reference: str | None, path: str | None, environment: Mappi
     if reference is None or not module_of(reference):
         return OwnClass()
     try:
-        has_submitted_code = ARCHIVE_VARIABLE in environment
-        import_path = enter_code_folder(environment) if has_submitted_code else path
+        import_path = enter_code_folder(environment) if has_code(environment) else path
         extend_path(import_path)
         import_class(reference)
     except (Refusal, ValueError) as error:

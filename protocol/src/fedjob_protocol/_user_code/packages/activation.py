@@ -1,0 +1,26 @@
+"""Restart a pod's program so that it imports the job's packages. Call this before any library is imported."""
+
+import os
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+PACKAGES_VARIABLE: Final = "FEDJOB_PACKAGES"
+"""Environment variable with the folder of the job's packages."""
+_STARTUP_FOLDER: Final = str(Path(__file__).with_name("startup"))
+
+
+def use_packages(environment: Mapping[str, str]) -> None:
+    """Replace this process by one with the job's packages, unless it has them or the job has none."""
+    if variables := package_variables(environment):
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], {**environment, **variables})  # noqa: S606
+
+
+def package_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that a process still needs for the job's packages and their commands."""
+    folder = environment.get(PACKAGES_VARIABLE)
+    if not folder or _STARTUP_FOLDER in environment.get("PYTHONPATH", "").split(os.pathsep):
+        return {}
+    first = {"PYTHONPATH": _STARTUP_FOLDER, "PATH": str(Path(folder, "bin"))}
+    return {name: os.pathsep.join(filter(None, (entry, environment.get(name)))) for name, entry in first.items()}
