@@ -305,7 +305,7 @@ spec:
                     clientsPerPod:
                       description: Clients that share a pod, or a process of `fedjob
                         run`, and train there one after the other. Such a pod or process
-                        is called a host. The trained model does not depend on this
+                        is called a worker. The trained model does not depend on this
                         number. Immutable on a cluster. Default 1; `fedjob run` chooses
                         more if the machine is too small for one process per client.
                       maximum: 10000
@@ -631,8 +631,8 @@ spec:
                 default: PerJob
                 description: Lifetime of client pods. With PerJob, they run for the
                   whole job. With PerRound, a pod exists only while its client trains,
-                  evaluates or answers the survey, so that other clients can use its
-                  GPUs. Immutable. Default PerJob.
+                  evaluates or answers the data check, so that other clients can use
+                  its GPUs. Immutable. Default PerJob.
                 enum:
                 - PerJob
                 - PerRound

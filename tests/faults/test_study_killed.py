@@ -52,4 +52,4 @@ def test_a_table_that_changes_during_the_fit_gives_no_estimates(tmp_path):
         assert live.finish() == 1, live.output
     finally:
         live.stop()
-    assert "the sites have 160 rows, but had 120 in the survey" in live.folder.status().message
+    assert "the sites have 160 rows, but had 120 in the data check" in live.folder.status().message

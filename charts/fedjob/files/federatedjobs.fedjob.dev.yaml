@@ -693,8 +693,8 @@ spec:
                 default: 900
               clientPods:
                 description: Lifetime of client pods. With PerJob, they run for the whole job. With PerRound, a pod exists
-                  only while its client trains, evaluates or answers the survey, so that other clients can use its GPUs. Immutable.
-                  Default PerJob.
+                  only while its client trains, evaluates or answers the data check, so that other clients can use its GPUs.
+                  Immutable. Default PerJob.
                 type: string
                 enum:
                 - PerJob
@@ -728,7 +728,7 @@ spec:
                       maximum: 10000
                     clientsPerPod:
                       description: Clients that share a pod, or a process of `fedjob run`, and train there one after the other.
-                        Such a pod or process is called a host. The trained model does not depend on this number. Immutable
+                        Such a pod or process is called a worker. The trained model does not depend on this number. Immutable
                         on a cluster. Default 1; `fedjob run` chooses more if the machine is too small for one process per
                         client.
                       type: integer

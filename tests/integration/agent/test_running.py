@@ -90,7 +90,7 @@ def test_members_outlive_each_other_and_the_hub_but_not_their_job_policy_or_agen
 
     hub.daemon.kill()
     members["first"].kill()
-    site.logs("job first: its member has ended with signal 9")
+    site.logs("job first: its client has ended with signal 9")
     site.logs("job second: registration with")
     assert site.runs("first", "second")["second"] == members["second"]
     hub.start()
@@ -125,7 +125,7 @@ def test_a_new_member_waits_for_that_of_a_killed_agent(hub):
         agent.process.kill()
         agent.process.wait()
         agent.start()
-        site.logs("waiting for the earlier member")
+        site.logs("waiting for the earlier client")
         hub.requests.clear()
     finally:
         old.kill()
@@ -168,7 +168,7 @@ def test_a_member_that_cannot_start_is_a_refusal_without_details(hub):
     told = verdict(site, "first", "Refused")
     assert "cannot start" in told
     assert "zebra" not in told
-    assert "zebra" in site.logs("its member cannot start").log()
+    assert "zebra" in site.logs("its client cannot start").log()
     assert "zebra" in (site.folder.job_folder("first") / "member.log").read_text()
 
 

@@ -76,7 +76,7 @@ def test_scikit_learn_is_refused_before_round_1(tmp_path, training, per_pod, cau
 
 def test_a_trial_measures_both_ways_if_a_host_has_several_clients(tmp_path):
     done = fedjob("try", EXAMPLE, "-o", "json", cwd=tmp_path)
-    assert "vectorize: a host trains 25 clients in" in done.stderr
+    assert "vectorize: a worker trains 25 clients in" in done.stderr
     assert json.loads(done.stdout)["vectorize"].keys() == {"clients", "seconds_together", "seconds_one_by_one"}
     single = fedjob("try", EXAMPLE, "--set", "spec.clientGroups[0].clientsPerPod=1", cwd=tmp_path)
-    assert "vectorize: possible, but it gains only where a host has several clients" in single.stdout
+    assert "vectorize: possible, but it gains only if a worker has several clients" in single.stdout

@@ -72,7 +72,7 @@ def check_member_tokens(members: Sequence[str]) -> None:
             token = ""
         if not token:
             message = f"member {name} has no token: write one to {folder / name}"
-            to_exclude = "to keep the member out, write one that it does not know"
+            to_exclude = "to keep that site out, write one that it does not know"
             raise UsageError(f"{message} ({MEMBER_TOKENS_VARIABLE} names the folder); {to_exclude}")
         if other := owners.get(token):
             raise UsageError(f"the members {other} and {name} have the same token")

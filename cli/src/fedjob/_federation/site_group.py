@@ -90,7 +90,7 @@ def set_secure_weighting(spec: dict[str, Any], comparison: CatalogueComparison) 
     leaves_sites_out = bool(spec["clientGroups"][0]["external"].get("members"))
     if leaves_sites_out:
         notes.append(
-            "secure aggregation hides a site only among these members; a rerun with one more would show its sums"
+            "secure aggregation hides a site only among these sites; a rerun with one more would show its sums"
         )
     if not traits(comparison.job.spec).trains or "weighting" in spec["strategy"]:
         return notes

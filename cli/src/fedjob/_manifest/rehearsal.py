@@ -32,7 +32,7 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
         FedjobError: If the job has no files on this machine, or one cannot be read.
     """
     if external := [group.name for group in job.spec.client_groups if group.external]:
-        message = "its files are at its sites, which can use `fedjob-client check`; the job surveys them when it runs"
+        message = "its files are at its sites, which can use `fedjob-client check`; the job checks them when it runs"
         raise UsageError(f"group {external[0]} is external: {message}")
     job = with_layout(job)
     configs = [
@@ -40,7 +40,7 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
         for index in client_indices(job.status.layout)
     ]
     if not configs or any(config.data.name not in SURVEYED for config in configs):
-        message = f"a survey needs clients that all have the data set {TABLE}, or images or texts"
+        message = f"a data check needs clients that all have the data set {TABLE}, or images or texts"
         raise UsageError(f"{job.metadata.name}: {message}; for others, use `fedjob partition`")
     rehearsal = _read_files(configs, folder, fits=fits)
     return with_workload_errors(job, _as_the_job_would_see(job, rehearsal))

@@ -279,7 +279,7 @@ class Writer:
         """Refuse another number of rows than the survey found before round 1; ``changed`` names the suspected sites."""
         surveyed = self._store.log.surveyed_rows()
         if surveyed is not None and surveyed != rows:
-            change = f"the sites have {rows} rows, but had {surveyed} in the survey"
+            change = f"the sites have {rows} rows, but had {surveyed} in the data check"
             where = f" at {shortened(changed, 5)}" if changed else ""
             raise AlgorithmError(f"{change}: a table has changed{where}; start a new job")
 

@@ -316,7 +316,7 @@ def _member_lock(job_folder: Path) -> AbstractContextManager[object]:
     try:
         return lock.acquire(timeout=0)
     except Timeout:
-        _log.warning("waiting for the earlier member of this job to end")
+        _log.warning("waiting for the earlier client of this job to end")
         return lock.acquire()
 
 

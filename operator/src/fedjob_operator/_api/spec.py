@@ -241,7 +241,7 @@ class ClientGroup(Message):
     replicas."""
     clients_per_pod: SomeClients | None = None
     """Clients that share a pod, or a process of `fedjob run`, and train there one after the other. Such a pod or
-    process is called a host. The trained model does not depend on this number. Immutable on a cluster. Default 1;
+    process is called a worker. The trained model does not depend on this number. Immutable on a cluster. Default 1;
     `fedjob run` chooses more if the machine is too small for one process per client."""
     image: Text | None = Field(default=None, min_length=1)
     """Container image of the clients. May be changed while the job is suspended. Default: the client image that is set
@@ -451,7 +451,7 @@ class FederatedJobSpec(Message):
     time, unless it is corrected. May be changed. Default 900."""
     client_pods: ClientPods = ClientPods.PER_JOB
     """Lifetime of client pods. With PerJob, they run for the whole job. With PerRound, a pod exists only while its
-    client trains, evaluates or answers the survey, so that other clients can use its GPUs. Immutable. Default
+    client trains, evaluates or answers the data check, so that other clients can use its GPUs. Immutable. Default
     PerJob."""
     client_groups: tuple[ClientGroup, ...] = Field(min_length=1, max_length=MAX_GROUPS)
     """Groups of similar clients. Groups and their order are immutable."""

@@ -88,7 +88,7 @@ def _partly_included_sites(results: JobResults) -> Iterator[str]:
     if surveyed - trained:
         yield f"{names(surveyed - trained)}: in Table 1, but in no round of the training"
     if surveyed and trained - surveyed:
-        yield f"{names(trained - surveyed)}: joined after the survey, so in the model but not in Table 1"
+        yield f"{names(trained - surveyed)}: joined after the data check, so in the model but not in Table 1"
     if evaluated and surveyed - evaluated:
         yield f"{names(surveyed - evaluated)}: sent no metrics of the final model"
 

@@ -225,7 +225,7 @@ def _too_large_for_members(spec: FederatedJobSpec) -> Iterator[Problem]:
     if any(group.external for group in spec.client_groups):
         size = len(json.dumps(dict(spec.model.parameters), separators=(",", ":"), ensure_ascii=False).encode())
         if size > MAX_REQUEST_CHARACTERS:
-            cause = f"has {size} bytes, but a member of an external group accepts {MAX_REQUEST_CHARACTERS}"
+            cause = f"has {size} bytes, but a client of an external group accepts {MAX_REQUEST_CHARACTERS}"
             yield Problem("spec.model.parameters", f"{cause}; move large values into the trainer's files")
 
 

@@ -61,7 +61,7 @@ def _why_not_private(spec: FederatedJobSpec) -> str | None:
     if is_secure(spec) and pod_groups:
         return (
             f"with secure aggregation each site's own figures stay at that site, and the group {pod_groups[0]} has no "
-            "site to show them; remove it, do without secure aggregation, or run the clients as members (external)"
+            "site to show them; remove it, do without secure aggregation, or make the group external"
         )
     return None
 

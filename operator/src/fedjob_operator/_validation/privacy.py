@@ -143,7 +143,7 @@ def largest_sum(spec: FederatedJobSpec) -> tuple[str, int]:
     sizes = party_sizes(spec, group_capacity)
     has_masked_survey = spec.privacy and spec.privacy.columns and not spec.privacy.differential
     if has_masked_survey:
-        return "the survey of tables", len(sizes)
+        return "the data check of tables", len(sizes)
     if EvaluationMode.CLIENTS in evaluation_modes(spec):
         return "an evaluation by clients", len(sizes)
     policy = spec.round_policy
@@ -160,7 +160,7 @@ def _party_problems(spec: FederatedJobSpec, min_parties: int, *, is_packed_later
     requirement = f"secure aggregation needs {min_parties} (minParties)"
     if parties < min_parties:
         if has_hosts:
-            remedy = "a host counts once, so lower clientsPerPod"
+            remedy = "a worker counts once, so lower clientsPerPod"
         elif federation_of(spec):
             remedy = "invite more sites, or remove spec.privacy if the sites agree to do without secure aggregation"
         else:
@@ -180,7 +180,7 @@ def _party_problems(spec: FederatedJobSpec, min_parties: int, *, is_packed_later
             remedy += ", or lower roundPolicy.clientsPerRound"
         yield Problem("spec.clientGroups", f"{cause}; {remedy}")
     if has_hosts and over_select(spec):
-        cause = "is not possible with secure aggregation and clientsPerPod, as a host's sum cannot be divided"
+        cause = "is not possible with secure aggregation and clientsPerPod, as a worker's sum cannot be divided"
         yield Problem("spec.roundPolicy.overSelect", f"{cause}; remove one")
 
 

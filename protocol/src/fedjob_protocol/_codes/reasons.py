@@ -463,11 +463,8 @@ class Reason(StrEnum):
     )
     TOKEN_SHARED = (
         "TokenShared",
-        (
-            "Two programs used the token of one member (an external client) at the same time; only the newer one "
-            "takes part."
-        ),
-        "If the owner did not start both programs, give the member a new token.",
+        ("Two programs used the token of one external client at the same time; only the newer one takes part."),
+        "If the owner did not start both programs, give that client a new token.",
         Trait.ACTIONABLE,
     )
     REFUSED_BY_SITE = (
@@ -594,7 +591,7 @@ class Reason(StrEnum):
     )
     TABLE_MISMATCH = (
         "TableMismatch",
-        "The survey found that the tables do not fit together; nothing was trained.",
+        "The data check found that the tables do not fit together; nothing was trained.",
         "Correct the file or the setting in the message, and start a new job. `fedjob check` lists all findings.",
     )
     CLIENTS_DISAGREE = (

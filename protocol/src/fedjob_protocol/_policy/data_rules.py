@@ -23,7 +23,7 @@ def data_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
     data = job.data
     names_files = data.path is not None or any("path" in name.lower() for name in data.parameters)
     if names_files:
-        yield Objection("data: a job cannot name files of a member, only data that it was started with")
+        yield Objection("data: a job cannot name files of an external client, only data that it was started with")
     offered = terms.data.get(data.name)
     if offered is None:
         yield from _unlisted_data_objections(job, terms)
@@ -32,7 +32,7 @@ def data_objections(job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
     if offered.is_file and chooses_part:
         # An update that was trained on a single chosen example reveals it.
         remedy = "remove partition, maxTrainSamples and maxTestSamples from the job's data"
-        yield Objection(f"data: a member uses all of its data {data.name}; a job cannot choose a part: {remedy}")
+        yield Objection(f"data: a site uses all of its data {data.name}; a job cannot choose a part: {remedy}")
     yield from format_objections(job, offered)
 
 

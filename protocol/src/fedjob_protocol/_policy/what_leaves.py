@@ -271,7 +271,7 @@ def _comparison(facts: JobAtSite) -> Iterator[str]:
     if not facts.privacy.secure_aggregation or facts.privacy.differential:
         return
     if facts.has_table:
-        yield "masked flags: in which columns and classes this site differs from the totals, and its labels for no"
+        yield "masked flags: which columns and classes differ from the totals, and which labels count as negative"
     elif facts.has_examples:
         yield "masked flags: which classes this site lacks, and whether some examples cannot be used"
 
@@ -287,10 +287,10 @@ def _example_counts(facts: JobAtSite) -> Iterator[str]:
 
 
 _SURVEY: Final = OutputGroup[JobAtSite](
-    title="The survey before round 1",
+    title="The data check before round 1",
     introduction=(
-        "A job on tables first [surveys them](../studies/survey.md), to match the columns and to find "
-        "mistakes. These messages have the task `survey`. The server stores the survey under your site's "
+        "A job on tables first [checks them](../studies/survey.md), to match the columns and to find "
+        "mistakes. These messages have the task `survey`. The server stores the answer under your site's "
         "name. Under secure aggregation, it can read only the totals and your number of rows."
     ),
     name_heading="about",

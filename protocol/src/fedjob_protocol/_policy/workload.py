@@ -86,7 +86,7 @@ class WorkloadPolicy:
         if isinstance(settings, Objection):
             yield settings
         elif getattr(settings, "layer_width", 0) > MAX_LAYER_WIDTH:
-            yield Objection(f"limits.maxModelBytes: the layers of a member are at most {MAX_LAYER_WIDTH} wide")
+            yield Objection(f"limits.maxModelBytes: the layers at a site are at most {MAX_LAYER_WIDTH} wide")
 
     def model_objections(self, job: ClientConfig, terms: SiteTerms) -> Iterable[Objection]:
         """Yield why a site does not load the job's model. It asks again before it predicts with a finished one."""

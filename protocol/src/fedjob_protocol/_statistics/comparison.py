@@ -117,5 +117,5 @@ def _with_declared_spelling(summary: SiteSummary, schema: SiteSummary, sums: Map
 def _schema(state: ComparisonState) -> SiteSummary:
     schema = shared_schema(state.schemas)
     if schema is None or len(schema.columns) + 1 != len(state.question.columns):
-        raise AlgorithmError("a site reads privacy.columns differently than in the survey; start the job again")
+        raise AlgorithmError("a site reads privacy.columns differently than in the data check; start the job again")
     return schema

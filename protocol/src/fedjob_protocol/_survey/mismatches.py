@@ -304,7 +304,7 @@ def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
 
 def _why_left_out(column: BySite) -> str:
     kind = next((part.kind for part in column.values() if part.kind in UNUSABLE), Kind.EMPTY)
-    remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
+    remedy = "to use it, list it in data.parameters.categorical or numeric (a site does that in its policy)"
     hint = "" if kind is Kind.EMPTY else f"; {remedy}"
     where = _sites_where(column, lambda part: part.kind is kind)
     return f"column {_name(column)} is left out: it has {_WORDS[kind]} at {where}{hint}"

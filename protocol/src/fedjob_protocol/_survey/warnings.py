@@ -119,7 +119,7 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
 def without_group(sites: str, others: str) -> str:
     """Describe sites that count rows, beside others that count patients with several rows."""
     problem = f"each row counts as another patient, although patients have several rows at {others}"
-    return f"{sites}: {problem}; name the patient's column in data.parameters.group (a member does that in its policy)"
+    return f"{sites}: {problem}; name the patient's column in data.parameters.group (a site does that in its policy)"
 
 
 def unmatched(name: str, near: Sequence[str]) -> str:

@@ -81,7 +81,7 @@ class Preparation(Answer):
         keys = [candidate.key for candidate in self.features]
         raise ValueError(
             f"the job has no column {column!r}, only {shortened(keys, 20)}; correct "
-            "the name, or see whether data.parameters.ignore, privacy.columns, a site or the survey leaves it out"
+            "the name, or see whether data.parameters.ignore, privacy.columns, a site or the data check leaves it out"
         )
 
     def levels(self, column: str) -> tuple[str, ...]:

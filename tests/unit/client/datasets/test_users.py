@@ -124,7 +124,7 @@ def test_a_member_takes_no_column_of_users(tmp_path, kind):
     none = frozenset()
     offer = Offer(own=none, chosen={"user"}, columns=none, label_place=None, min_cell=1, has_custom_trainer=False)
     read = {"table": lambda data: SiteTable(data, "logistic"), "csv": lambda data: load_dataset(data).train}
-    with pytest.raises(ClientError, match=r"data\.parameters\.user: is for simulations, not for a member's data"):
+    with pytest.raises(ClientError, match=r"data\.parameters\.user: is for simulations, not for a site's data"):
         read.get(kind, ExampleTable)(OfferedData(**write(tmp_path, kind), offer=offer))
 
 

@@ -96,7 +96,7 @@ def test_these_are_accepted(fields):
         ),
         (
             {**table(SUMS), **clients(101), "roundPolicy": {"clientsPerRound": 5}, "evaluation": {"modes": []}},
-            "spec.clientGroups: the survey of tables could have 101",
+            "spec.clientGroups: the data check of tables could have 101",
         ),
         (
             {"privacy": SUMS, **clients(8, clientsPerPod=2), "roundPolicy": {"clientsPerRound": 6, "overSelect": 1}},

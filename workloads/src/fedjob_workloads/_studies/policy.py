@@ -152,7 +152,7 @@ def _read_study(job: ClientConfig) -> StudyParameters | Objection:
     """Return the study that a server has sent, without parsing any text, or the objection to it."""
     parameters = job.site_algorithm.parameters
     if _has_text(parameters):
-        return Objection("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
+        return Objection("strict: a site takes a formula or subset only as a tree; start the job with fedjob")
     try:
         return StudyParameters.model_validate(parameters)
     except ValidationError as error:

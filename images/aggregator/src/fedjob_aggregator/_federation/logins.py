@@ -91,7 +91,7 @@ def authenticate(members: Membership, shown: str, job: HubJob | None = None) -> 
     """
     site = claimed_site(shown)
     if not site or not same_secret(site_credential(members, site, job), shown):
-        remedy = "only the site's agent can start a member for this job" if job else "log in again"
+        remedy = "only the site's agent can start a client for this job" if job else "log in again"
         raise Refusal(ErrorCode.BAD_TOKEN, f"{SITE_HEADER} is missing or not valid; {remedy}")
     return site
 

@@ -63,7 +63,7 @@ def _fix_roster(state: State, current: Attempt, parties: Parties) -> Step:
     min_parties = parties.least
     if num_with_examples < min_parties:
         problem = f"{num_with_examples} parties with examples are ready, but minParties is {min_parties}"
-        message = f"{problem}; a host counts once: select more clients, or lower clientsPerPod"
+        message = f"{problem}; a worker counts once: select more clients, or lower clientsPerPod"
         return abandon(state, with_failed(current, current.folded, Reason.QUORUM_LOST, message))
     return next_phase(state, replace(current, state=advance(current.state, RoundEvent.FIX_ROSTER)))
 

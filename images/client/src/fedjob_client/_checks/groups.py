@@ -62,7 +62,7 @@ def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None)
             raise
         return {}  # nobody has asked for it
     gain = alone / together
-    timing = f"a host trains {count} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
+    timing = f"a worker trains {count} clients in {together:.2g} s together, and in {alone:.2g} s one by one"
     if is_set:
         print(f"vectorize: {timing}{'; the setting gains nothing here' if gain < 1 else ''}")
     elif gain >= WORTHWHILE:

@@ -163,7 +163,7 @@ def run(request: Request) -> Result:
             raise DataError(f"{name}: {error}") from error
         table = table_of(trainer)
         if table is None:
-            raise DataError(f"{config.group} has the data set {config.data.name}; a survey needs table")
+            raise DataError(f"{config.group} has the data set {config.data.name}; a data check needs table")
         trainers[name] = table
         if config.group not in proposals:
             proposals[config.group] = proposed_roles(table.site)

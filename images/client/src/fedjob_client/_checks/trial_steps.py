@@ -112,7 +112,7 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
         del job, loader  # there may be no memory for a second trainer
         results |= tell_gain(options.host, base, preparation)
     elif training.vectorize:
-        print("vectorize: possible, but it gains only where a host has several clients in a round; set clientsPerPod")
+        print("vectorize: possible, but it gains only if a worker has several clients in a round; set clientsPerPod")
     return Trial(
         index=index,
         results=results,

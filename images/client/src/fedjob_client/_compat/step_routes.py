@@ -127,7 +127,7 @@ async def summary(steps: Steps, task: SurveyTask, _seconds: float = 0.0) -> Surv
     views = (await summaries(steps, task, SURVEY_SECONDS)).clients
     if view := views.get(steps.config.index):
         return view
-    raise Refusal(ErrorCode.UNAVAILABLE, "the survey was interrupted; ask again")
+    raise Refusal(ErrorCode.UNAVAILABLE, "the data check was interrupted; ask again")
 
 
 async def statement(steps: Steps, task: SecureSurveyTask | SecureEvaluateTask, seconds: float) -> PartyView:

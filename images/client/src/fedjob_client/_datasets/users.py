@@ -20,7 +20,7 @@ def check_not_member(user: object, offer: Offer | None) -> None:
     """Raise `SettingsError` if ``user`` is set at a real site, where a job could select rows by a withheld column."""
     is_real_site = offer is not None  # an offer has the terms of a site's policy
     if user is not None and is_real_site:
-        raise SettingsError("data.parameters.user: is for simulations, not for a member's data; remove it")
+        raise SettingsError("data.parameters.user: is for simulations, not for a site's data; remove it")
 
 
 def held_out_of_each(users: Array, share: float, units: Array | None = None) -> Array:

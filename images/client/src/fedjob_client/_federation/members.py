@@ -71,7 +71,7 @@ LONGEST_PAUSE_SECONDS: Final = 60.0
 SETTLED_SECONDS: Final = 60.0
 """A member that ends before this time counts as having failed early, and the pause before its next start grows."""
 MAX_FAILED_STARTS: Final = 3
-CANNOT_START: Final = "the site's member cannot start; the log of its agent has the cause"
+CANNOT_START: Final = "the site's client cannot start; the log of its agent has the cause"
 
 _NOT_INHERITED: Final = frozenset(
     {ARCHIVE_VARIABLE, DIGEST_VARIABLE, CONFIG_VARIABLE, INDEX_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE}
@@ -164,12 +164,12 @@ class Members:
             return {}
         gpus = await self._gpus.take(launch.mandate.folder, gpus_needed(requested_gpus(), config.torchrun_processes))
         if len(gpus) < len(await self._gpus.all()):
-            _log.info("job %s: its member gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
+            _log.info("job %s: its client gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
         return showing_only(gpus)
 
     async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
         log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
-        _log.info("job %s: starting its member, which logs to %s", launch.name, log.file)
+        _log.info("job %s: starting its client, which logs to %s", launch.name, log.file)
         crashes = 0
         failed_starts = 0
         while not stop.is_set():
@@ -186,13 +186,13 @@ class Members:
             has_exited_with_error = code > 0  # a negative code is a signal
             failed_starts = failed_starts + 1 if is_early and has_exited_with_error else 0
             if failed_starts >= MAX_FAILED_STARTS:
-                _log.error("job %s: its member cannot start (see %s): %s", launch.name, log.file, log.last)
+                _log.error("job %s: its client cannot start (see %s): %s", launch.name, log.file, log.last)
                 with suppress(OSError):  # without a refusal, it is tried again after the pause
                     await asyncio.to_thread(_give_up, launch)
                     return
             pause = backoff_seconds(crashes, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
             how = f"signal {-code}" if code < 0 else f"exit code {code}"
-            _log.warning("job %s: its member has ended with %s, and starts again in %g s", launch.name, how, pause)
+            _log.warning("job %s: its client has ended with %s, and starts again in %g s", launch.name, how, pause)
             with suppress(TimeoutError):
                 await asyncio.wait_for(stop.wait(), pause)
 

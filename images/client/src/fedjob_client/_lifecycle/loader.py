@@ -294,7 +294,7 @@ class TrainerLoader:
         if context.disclosure is None:  # the site's policy has no rules for statistics, and so allows none
             what = f"the data set {config.data.name}" if config.data.name in (IMAGES, TEXTS) else "a table"
             raise RefusedError(
-                f"statistics: {what} needs a survey; allow it with `statistics: {{}}` in the site's policy"
+                f"statistics: {what} needs a data check; allow it with `statistics: {{}}` in the site's policy"
             )
         local_config = config.model_copy(update={"data": context.data})
         if not self._has_images_or_texts(config):

@@ -33,7 +33,7 @@ def permitted(site: SitePolicy, wanted: ClientConfig) -> ClientConfig:
         SettingsError: The job's settings are invalid.
     """
     if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
-        raise RefusedError("trainers: a member only trains, and accepts neither trainerPath nor modelFile")
+        raise RefusedError("trainers: a site only trains, and accepts neither trainerPath nor modelFile")
     if problem := need_of_agent(site):  # the policy relies on a federation's agent, and there is none
         raise RefusedError(problem)
 

@@ -224,5 +224,5 @@ def _check_generated_size(data: DataConfig) -> None:
     settings = read_parameters(DATA_SETS[data.name], data.parameters, where="data.parameters", error=SettingsError)
     size = getattr(settings, "generated_bytes", 0)
     if size > MAX_GENERATED_BYTES:
-        problem = f"the examples have {size} bytes, a member creates at most {MAX_GENERATED_BYTES}"
+        problem = f"the examples have {size} bytes, a site creates at most {MAX_GENERATED_BYTES}"
         raise RefusedError(f"data: {problem}; use fewer samples or features")

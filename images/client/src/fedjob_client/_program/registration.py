@@ -128,7 +128,7 @@ class Membership:
                     exit_now(EXIT_FATAL)
                 pause = HUB_REFUSED_SECONDS if self._has_hub else REFUSED_SECONDS
                 if self._has_hub and error.code == ErrorCode.FORBIDDEN:  # as at the end of every job
-                    self._log_and_switch_server(error, logging.INFO, "%s is closed to this member: %s")
+                    self._log_and_switch_server(error, logging.INFO, "%s is closed to this client: %s")
                 else:
                     self._log_and_switch_server(
                         error, logging.ERROR, f"%s refuses this client, trying again every {pause:g} s: %s"

@@ -29,7 +29,7 @@ from fedjob_protocol._tables.columns import spread
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, ColumnSummary, Kind, Sign
 
-_THIS_SITE: Final = "this site (not in the survey)"
+_THIS_SITE: Final = "this site (not in the data check)"
 _WITHHELD_NAME: Final = "(withheld)"
 """Replaces the name of a column that the site's policy hides from jobs."""
 _MOST_CODES: Final = 7

@@ -169,7 +169,9 @@ class PreparedRows:
         lookup = np.array([*positions, -1])  # the code -1 selects the last entry
         codes: Array = lookup[cells.values[self._rows.numbers]]
         if (codes == invalid).any():
-            raise AlgorithmError(f"site.table: column {cells.key!r} has a value that the survey lacks; start a new job")
+            raise AlgorithmError(
+                f"site.table: column {cells.key!r} has a value that the data check missed; start a new job"
+            )
         return codes
 
 

@@ -115,7 +115,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         sample=_sample_counts(site),
     )
     if len(site.features) > MAX_COLUMNS or len(summary.model_dump_json()) > MAX_SUMMARY_BYTES:
-        limit = f"a survey takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
+        limit = f"a data check takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
         raise ColumnError(f"{limit}; the table has {len(site.features)} columns; list some in data.parameters.ignore")
     return summary
 

@@ -265,14 +265,14 @@ class TableTrainer:
     def prepared_rows(self) -> PreparedRows:
         """Return the training rows for an algorithm."""
         if self.preparation is None:
-            raise DataError("data table: there was no survey yet")
+            raise DataError("data table: there was no data check yet")
         return self.table_source.algorithm_view(self._training_rows(), self.preparation, self.dataset)
 
     @property
     def prepared(self) -> Trainer:
         """The job's trainer."""
         if self._trainer is None:
-            raise DataError("data table: there was no survey yet")
+            raise DataError("data table: there was no data check yet")
         return self._trainer
 
     def init(self, seed: int) -> Params:

@@ -32,7 +32,7 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.summary import Question, SiteSummary
 
-NO_TABLE: Final = "its data set is not table, unlike that of the others; a member names it in its policy"
+NO_TABLE: Final = "its data set is not table, unlike that of the others; a site names it in its policy"
 
 _log = logging.getLogger(__name__)
 

@@ -90,7 +90,7 @@ class ScratchBuffers:
             raise lost_error(sorted(self._keys))
         if self._reported:
             _log.warning(
-                "metrics reads %s, which starts anew at the evaluator, on hosts and after a restart; name it in "
+                "metrics reads %s, which starts anew at the evaluator, in workers and after a restart; name it in "
                 "also_shared or spec.model.exclude to keep it",
                 shortened(sorted(self._reported), 10),
             )

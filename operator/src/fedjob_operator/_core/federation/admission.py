@@ -184,7 +184,7 @@ def _admitted(context: Context, status: FederatedJobStatus) -> Step:
     if status.start_time is None:
         return begin_startup(context, status)
     if status.phase is Phase.AWAITING_APPROVAL:
-        status = progressing(context, status, Reason.RESUMED, "the sites start their members", holds=False)
+        status = progressing(context, status, Reason.RESUMED, "the sites start their clients", holds=False)
     since = status.federation.waiting_since if status.federation else None
     return Step(status=with_federation(status, waiting_since=since or context.now))
 

@@ -19,7 +19,7 @@ from fedjob_protocol.aggregator_api import Notice, RoundRecord
 
 MAX_NAMED: Final = 3
 FOR_PODS: Final = "set spec.clientState.persistent to true"
-FOR_MEMBERS: Final = "start members with a --state-dir that lasts"
+FOR_MEMBERS: Final = "start external clients with a --state-dir that lasts"
 STATE_VOLUME: Final = "fedjob-state"
 STATE_FOLDER: Final = "/home/fedjob/state"
 """The state of a client. It is deleted with the pod, unless a claim is mounted there."""

@@ -378,7 +378,7 @@ def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
 def _member_pod(job: FederatedJob, member: Member, aggregator: PodView | None) -> PodView:
     message = f"it left, its token was removed or replaced, or it was silent for {LOST_SECONDS:g} s"
     if job.status.federation:
-        message = "its member has stopped or lost its connection; if the site has refused the job, the reason follows"
+        message = "its client has stopped or lost its connection; if the site has refused the job, the reason follows"
     gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
     if member.mismatch is not None:
         gone = Cause(reason=Reason.PROTOCOL_MISMATCH, message=member.mismatch)

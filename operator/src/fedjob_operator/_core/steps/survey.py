@@ -156,7 +156,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
         checks += check.further_checks(findings)
 
     if absent := sorted(set(context.pods.wanted) - set(intent.clients)):
-        warning = f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared"
+        warning = f"{_named(context, absent)}: absent from the data check, so in no pooled figure and not compared"
         survey = survey.model_copy(update={"warnings": (warning, *survey.warnings)})
     if survey.errors:
         preparation = None
@@ -314,7 +314,7 @@ def _failure(context: Context, intent: SurveyStatus) -> tuple[Reason, str] | Non
     if not intent.clients or max(intent.clients) >= num_indices:
         return Reason.INVALID_SPEC, "status.survey.clients does not name clients of this job"
     if others := [index for index in intent.clients if index in context.pods.ready and not _has_table(context, index)]:
-        message = "its data set is not table, unlike that of the others; a member names it in its policy"
+        message = "its data set is not table, unlike that of the others; a site names it in its policy"
         return Reason.TABLE_MISMATCH, f"{_named(context, others)}: {message}"
     return None
 
@@ -327,7 +327,7 @@ def _too_large_for_members(context: Context, message: Message) -> Step | None:
     has_members = any(pod.relay is not None for pod in context.pods.clients.values())
     if not has_members:
         return None
-    cause = f"the columns and their values take {size} bytes, a member accepts {MAX_MEMBER_BYTES}"
+    cause = f"the columns and their values take {size} bytes, a site accepts {MAX_MEMBER_BYTES}"
     return failed(context, context.status, Reason.TABLE_MISMATCH, f"{cause}; list some in data.parameters.ignore")
 
 
@@ -382,7 +382,7 @@ def _await_clients(context: Context, gone: Sequence[int], collected: Collected) 
         remedy = f"{algorithm_title(spec)} needs all sites"
     else:
         remedy = "a lower spec.minClients would let it go on"
-    parts = (f"the survey waits for {_named(context, gone)}", missing_clients(context), remedy)
+    parts = (f"the data check waits for {_named(context, gone)}", missing_clients(context), remedy)
     message = "; ".join(filter(None, parts))
     awaits_evicted_client = not context.pods.displaced.isdisjoint(gone)
     if spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL and not awaits_evicted_client:

@@ -17,7 +17,7 @@ PODS = {"name": "pods", "replicas": 2, "data": {"name": "synthetic"}}
     [
         ([PODS], "data.parameters.recode"),
         ([SITES], "the site policy's data.ward.recode"),
-        ([PODS, SITES], "data.parameters.recode or, at a member, the site policy's data.ward.recode"),
+        ([PODS, SITES], "data.parameters.recode or, at an external client, the site policy's data.ward.recode"),
     ],
 )
 def test_rules_for_reading_belong_to_the_owner_of_the_file(groups, place):

@@ -55,10 +55,10 @@ def test_other_answers_after_a_crash_need_another_attempt(answered):
 def test_a_lost_site_is_waited_for_unless_enough_are_left(answered):
     what = answered(seen().aggregator().ready(0, 1).lost(2), 0, 1)
     job, step = settled(surveying(), what)
-    assert "the survey waits for clients-2" in job.status.condition("Progressing").message
+    assert "the data check waits for clients-2" in job.status.condition("Progressing").message
     assert of_type(step, OpenRound) == []
     job, step = settled(surveying(JOB.having(minClients=2).policy(minReports=2)), what)
-    assert job.status.survey.warnings[0].startswith("clients-2: absent during the survey")
+    assert job.status.survey.warnings[0].startswith("clients-2: absent from the data check")
     assert len(only(step, OpenRound).spec.survey.sites) == 2
 
 

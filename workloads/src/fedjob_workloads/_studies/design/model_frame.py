@@ -117,7 +117,7 @@ class Frame:
             positions = values.positions(variable, levels)
             has_unknown_level = np.isnan(positions) & ~np.isnan(values.data)
             if has_unknown_level.any():
-                raise FormulaError(f"{variable.text} has a value that the survey lacks; start a new job")
+                raise FormulaError(f"{variable.text} has a value that the data check missed; start a new job")
             return np.nan_to_num(positions, nan=-1).astype(np.int32)
 
         return self.once(("codes", variable.key, levels), compute)

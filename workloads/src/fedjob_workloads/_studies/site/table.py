@@ -361,7 +361,7 @@ def column_values(table: Table, key: str, rows: Array) -> Values:
     if column.days is not None:
         values = Values(column.days, "Date")
     elif column.kind in UNUSABLE:
-        remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
+        remedy = "to use it, list it in data.parameters.categorical or numeric (a site does that in its policy)"
         raise ColumnError(f"column {key!r} seems to have identifiers, times or free text; {remedy}")
     elif column.kind is Kind.CATEGORY:
         spellings = zip(column.levels, column.spellings, strict=True)

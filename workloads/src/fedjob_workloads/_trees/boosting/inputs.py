@@ -41,7 +41,7 @@ def labels_of(table: Rows, preparation: Preparation) -> Array:
     classes = len(preparation.classes)
     has_unknown_class = classes > 0 and not np.isin(labels, range(classes)).all()
     if np.isnan(labels).any() or has_unknown_class:
-        raise AlgorithmError("a training row has no label, or one that the survey lacks; start a new job")
+        raise AlgorithmError("a training row has no label, or one that the data check missed; start a new job")
     largest_float32 = -LOWEST
     if (np.abs(labels) > largest_float32).any():
         raise _too_large("the label")
