@@ -25,17 +25,17 @@ from fedjob._api.records import Records
 from fedjob._api.run import Run, launch, start_of
 from fedjob._api.trainers import locate, locate_strategy
 from fedjob._errors import UsageError, file_errors
+from fedjob._local.checkout import checked_out, git_of
 from fedjob._local.code import Code
 from fedjob._local.locations import data_location, local_path, location, without_slash
 from fedjob._manifest.baseline import with_baseline
-from fedjob._manifest.checks import check_here, home_of, own_modules
+from fedjob._manifest.checks import home_of, own_modules, runnable
 from fedjob._manifest.draft import draft_examples, draft_tables
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document, job_document, read_document
 from fedjob._manifest.rehearsal import rehearse
 from fedjob._manifest.request import Draft, ExamplesRequest, TablesRequest
-from fedjob._manifest.traits import with_traits
 from fedjob._manifest.trial import run_trial
 from fedjob._manifest.workload import drafting_of
 from fedjob._manifest.writing import manifest_text
@@ -450,7 +450,7 @@ class Job:
         `ClusterArguments` if the federation is on a cluster.
         """
         cluster = cluster_of(where) if where and federation_of(self.spec) else None
-        problems, _ = review(self._job, self._code, self.folder, cluster)
+        problems, _ = review(*checked_out(self._job, self._code, self.folder), self.folder, cluster)
         return problems
 
     def budget(self) -> Forecast | None:
@@ -464,24 +464,19 @@ class Job:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return the results."""
         from fedjob._engine.hosting import hosting_here  # noqa: PLC0415 - imports much of the engine
 
-        job = self._checked_here()
-        with self._code.import_path() as path:
-            return run_trial(job, client, self.folder, path, hosting_here(job, path, self.folder))
+        job, code, folder = runnable(self._job, self._code, self.folder)
+        with code.import_path() as path:
+            return run_trial(job, client, folder, path, hosting_here(job, path, folder))
 
     def survey(self) -> Records[TableSurvey]:
         """Compare the tables of the sites, and return a record for each column.
 
         The result's `details.errors` lists the differences that would make the job fail.
         """
-        job = self._checked_here()
-        with self._code.import_path() as path:
-            survey = rehearse(job, self.folder, import_path=path).survey
+        job, code, folder = runnable(self._job, self._code, self.folder)
+        with code.import_path() as path:
+            survey = rehearse(job, folder, import_path=path).survey
         return Records(survey_rows(survey), details=survey, notes=findings(survey))
-
-    def _checked_here(self) -> FederatedJob:
-        job = with_traits(self._job, self._code, self.folder)
-        check_here(job, self.folder)
-        return job
 
     def partition(self, *, plot: StrPath | None = None) -> Records[Survey]:
         """Count the examples of each client by class; `plot` names a PNG file for a bar chart."""
@@ -543,7 +538,8 @@ class Job:
         options = SubmitOptions(code=code, include=patterns_of(include), image=image, replace=replace)
         cluster = cluster_of(where)
         submit_job(cluster, self._job, self._code, options)
-        return Run(source_of(self.name, cluster), code=self._code)
+        git = git_of(self.spec)
+        return Run(source_of(self.name, cluster), code=Code(self.folder, git=git) if git else self._code)
 
     @override
     def __eq__(self, other: object) -> bool:

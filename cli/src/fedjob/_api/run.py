@@ -29,6 +29,7 @@ from fedjob._engine.plan import Plan
 from fedjob._errors import FedjobError, JobFailedError, UsageError
 from fedjob._federation.runs import delete_run, withdraw
 from fedjob._flower.stages import stage_of
+from fedjob._local.checkout import git_of
 from fedjob._local.code import Code
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.locations import local_path, location
@@ -359,7 +360,7 @@ class Run:
             self._source = RunFolder(runner.started().path)
             self._runner = runner
             self._started = (start, plan, options)
-            self._code = plan.code
+            self._code = self._source.code() if git_of(self._source.load().spec) else plan.code
             yield
 
     def delete(self) -> list[str]:

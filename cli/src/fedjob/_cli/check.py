@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from fedjob._cli.output import answer, say, wants_json
 from fedjob._errors import DataError, FedjobError, ManifestError, ProgramError
+from fedjob._local.checkout import checked_out, working_folder
 from fedjob._local.code import Code
+from fedjob._local.data_paths import claimed_sections
 from fedjob._local.processes import module_command
 from fedjob._manifest import coverage
 from fedjob._manifest.checks import home_of
@@ -45,7 +47,9 @@ def check(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None", ind
     """
     result: dict[str, Any] = {"passed": [], "notChecked": [], "problems": []}
     try:
-        _Check(file, home_of(file), cluster, result).run(_load(file, overrides), index)
+        home = home_of(file)
+        job, code = checked_out(_load(file, overrides), Code(home), home)
+        _Check(file, code, working_folder(job, code, home), cluster, result).run(job, index)
     except FedjobError as error:
         problems = error.problems if isinstance(error, ManifestError) else []
         answer({**result, "problems": problems, "error": error.message})
@@ -59,7 +63,9 @@ def _load(file: Path, overrides: tuple[str, ...]) -> FederatedJob:
         return load_manifest(file, overrides)
     from fedjob._cli.run import load_for_here  # noqa: PLC0415 - only for a Flower app
 
-    return load_for_here(file, overrides, substitute=True)  # nothing is aggregated, so the strategy does not matter
+    # Nothing is aggregated, so the strategy does not matter.
+    job, _, _ = load_for_here(file, overrides, substitute=True)
+    return job
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +73,7 @@ class _Check:
     """The steps of one check. Each prints its findings, and adds them to the result."""
 
     file: Path
+    code: Code
     home: Path
     cluster: "Cluster | None"
     result: dict[str, Any]
@@ -75,11 +82,12 @@ class _Check:
         if index is not None:
             check_index(with_layout(written), index)
         runs_here = self._manifest(written)
-        job, _ = probed(written, Code(self.home), self.home)
+        job, _ = probed(written, self.code, self.home)
         job = with_layout(job)
         if not runs_here:
             parts = "the data and the training" if coverage.needs_trial(job) else "the data"
-            self._omit(f"{parts}, since the job cannot run on this machine; --set can name files that are here")
+            cause = "data are on claims" if claimed_sections(job.spec) else "the job cannot run on this machine"
+            self._omit(f"{parts}, since {cause}; --set can name files that are here")
             return
         preparation = self._data(job)
         if index is not None or coverage.needs_trial(job):
@@ -90,7 +98,7 @@ class _Check:
 
     def _manifest(self, job: FederatedJob) -> bool:
         """Check the manifest, and return whether the job can run on this machine."""
-        notes, budget = review(job, Code(self.home), self.home, self.cluster)
+        notes, budget = review(job, self.code, home_of(self.file), self.cluster)
         self.result.update(job=job.metadata.name, notes=notes)
         if budget:
             self.result["budget"] = budget

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from fedjob._cli.output import answer
 from fedjob._errors import ManifestError
+from fedjob._local.checkout import checked_out
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path
 from fedjob._manifest.checks import home_of
@@ -23,9 +24,9 @@ def validate(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None" =
     """
     path = local_path(file)
     try:
-        job = load_manifest(path, overrides)
         home = home_of(path)
-        notes, budget = review(job, Code(home), home, cluster)
+        job, code = checked_out(load_manifest(path, overrides), Code(home), home)
+        notes, budget = review(job, code, home, cluster)
     except ManifestError as error:
         answer({"problems": error.problems})
         raise

@@ -30,10 +30,9 @@ from fedjob._flower.overrides import clients_in
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
 from fedjob._local.folder import RUNS, RunFolder
-from fedjob._manifest.checks import check_here, home_of
+from fedjob._manifest.checks import home_of, runnable
 from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import check_document, load_manifest
-from fedjob._manifest.traits import with_traits
 from fedjob._observer import observed_by
 from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import can_resume, scripts_of
@@ -197,8 +196,8 @@ class _RunTerminal(Terminal):
 
 def load_for_here(
     file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...] = (), *, substitute: bool = False
-) -> FederatedJob:
-    """Return a job that can run on this machine.
+) -> tuple[FederatedJob, Code, Path]:
+    """Return a job that can run on this machine, with its code and its working folder.
 
     Args:
         file: A manifest, or the folder of a Flower app.
@@ -211,9 +210,7 @@ def load_for_here(
         FedjobError: If the Flower app cannot be read.
     """
     home = home_of(file)
-    job = with_traits(_load(file, overrides, run_config, substitute=substitute), Code(home), home)
-    check_here(job, home)
-    return job
+    return runnable(_load(file, overrides, run_config, substitute=substitute), Code(home), home)
 
 
 def _load(file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...], *, substitute: bool) -> FederatedJob:

@@ -5,13 +5,13 @@ import shutil
 import sys
 from pathlib import Path
 
-from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.folder import RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.description import results_line
 from fedjob._results.loading import loading_lines
-from fedjob._results.models import best_round
+from fedjob._results.models import best_round, manifest_folder
 from fedjob._results.report import read_report
 from fedjob._results.workload import export_of
 from fedjob_operator._adapters.local import trainer_libraries
@@ -113,8 +113,7 @@ def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
 
     description = next((record.description for record in folder.rounds(job, limit=1)), None)
     is_torch_module = description is not None and description.loading is not None
-    home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
-    if not is_torch_module and "torch" not in trainer_libraries(job, home):
+    if not is_torch_module and "torch" not in trainer_libraries(job, manifest_folder(job)):
         return [show, pull()]
     if group.trainer == FLOWER_TRAINER:
         return [show, pull("--format", "pt")]

@@ -21,13 +21,16 @@ from fedjob._cluster.code.script_reading import warn_of_missing_lines
 from fedjob._cluster.federation import ClusterHub, named_federations
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
+from fedjob._local.checkout import fetched, git_of
 from fedjob._local.code import Code
+from fedjob._local.data_paths import claimed_sections
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.traits import probed
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator._adapters.kube.documents import JOBS
 from fedjob_operator._api.resolve import federation_of, yields_model
+from fedjob_operator._api.spec import CodeSpec, FederatedJobSpec
 from fedjob_operator._api.types import Document, Phase, as_object, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import CLAIM_ANNOTATION, START_ANEW
@@ -36,12 +39,29 @@ from fedjob_operator._core.steps.stopping import better_model
 from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._messages.group_data import effective_data
+from fedjob_protocol._registry.references import module_of
 
 MAX_BASE: Final = 35
 """Characters of a failed job's name that the new job's name keeps; a name has at most 40."""
 WITHOUT_PRIVACY: Final = (
     "this cluster does not keep spec.privacy, so no job was created; upgrade the chart with its CRD"
 )
+_UPGRADE: Final = "upgrade the chart with its CRD"
+_TOO_OLD: Final = {
+    r'unknown field "spec\.code"': f"this cluster's fedjob cannot take code; {_UPGRADE}, {WITHOUT_CODE}",
+    r'unknown field "(spec\.code\.(git|requirements)|\S*data\.claimName)"': (
+        f"this cluster's fedjob knows neither code.git, code.requirements nor data.claimName; {_UPGRADE}"
+    ),
+    r'unknown field "spec.strategy.traits|spec.strategy.name: Invalid value': (
+        f"this cluster's fedjob cannot run your own algorithm; {_UPGRADE}"
+    ),
+    r'unknown field "\S*\.(args|torchrunProcesses)"|\.trainer: Invalid value': (
+        f"this cluster's fedjob cannot run scripts; {_UPGRADE}"
+    ),
+    r'unknown field "spec\.privacy': WITHOUT_PRIVACY,
+    r'unknown field "\S*external\.federation': WITHOUT_FEDERATIONS,
+}
+"""The words with which an older CRD refuses a job, and their explanations."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +87,7 @@ def create_job(
     options = options or SubmitOptions()
     job = job if options.image is None else _with_image(job, options.image)
     job = _with_traits(job, code, options) if code else job
-    if problems := unsupported_on_cluster(job.spec):
+    if problems := unsupported_on_cluster(_as_submitted(job.spec) if code else job.spec):
         raise ManifestError(problems)
     _check_origin(job, options)
     if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
@@ -75,6 +95,7 @@ def create_job(
         warn(f"warning: metadata.namespace is ignored: {fact}; choose it with {option('--namespace')}")
     if code:
         _warn_of_local_files(job, code.folder)
+    if code and not git_of(job.spec):
         warn_of_missing_lines(job.spec, code)
     document = _new_document(job, options)
     if archive := _archive(cluster, job, code, options):
@@ -82,7 +103,8 @@ def create_job(
     try:
         if archive:
             check_rights(cluster)
-        needs_dry_run = bool(archive or options.replace or options.dry_run or _has_critical_fields(document))
+        has_newer_fields = "code" in document["spec"] or claimed_sections(job.spec)  # an older CRD would drop them
+        needs_dry_run = bool(has_newer_fields or options.replace or options.dry_run or _has_critical_fields(document))
         replaces_job = needs_dry_run and _try_creation(cluster, document, options)
     except ClusterError as error:
         # The code is a fallback if the image may have the trainer. Then the job is worth trying without it.
@@ -100,6 +122,13 @@ def create_job(
         if replaces_job:
             _delete_earlier(cluster, job.metadata.name)
         return cluster.create(JOBS, document)
+
+
+def _as_submitted(spec: FederatedJobSpec) -> FederatedJobSpec:
+    """Return a spec whose requirements have a placeholder for the archive that will bring their file."""
+    if spec.code is None or spec.code.git or spec.code.config_map:
+        return spec
+    return spec.model_copy(update={"code": spec.code.model_copy(update={"config_map": "unsent"})})
 
 
 def _check_origin(job: FederatedJob, options: SubmitOptions) -> None:
@@ -126,8 +155,11 @@ def _with_traits(job: FederatedJob, code: Code, options: SubmitOptions) -> Feder
     A module that is missing here only gives a warning, since the images may have it. If no code is sent, the images
     may also have another version of the class, so the manifest's own traits are trusted.
     """
-    if options.code is False and job.spec.strategy.traits:
+    git = git_of(job.spec)
+    if (options.code is False or git) and job.spec.strategy.traits:
         return job
+    if git and module_of(job.spec.strategy.name):
+        code = fetched(git)
     job, problems = probed(job, code, code.folder)
     for problem in problems:
         warn(f"warning: only the job's pods can check the parameters and traits of {problem}")
@@ -143,17 +175,19 @@ def _new_document(job: FederatedJob, options: SubmitOptions) -> Document:
         document["metadata"]["annotations"].pop(name, None)
     if options.replace:
         document["metadata"]["annotations"][CLAIM_ANNOTATION] = START_ANEW
-    document["spec"].pop("code", None)
+    if not git_of(job.spec):
+        document["spec"].pop("code", None)
     return document
 
 
 def _warn_of_local_files(job: FederatedJob, home: Path) -> None:
     for group in job.spec.client_groups:
-        path = effective_data(job.spec.data, group.data).path
+        data = effective_data(job.spec.data, group.data)
+        path = data.path
         is_relative = path and not path.startswith("/") and "://" not in path
-        may_have_it = group.external or group.image or group.template
+        may_have_it = group.external or group.image or group.template or data.claim_name or git_of(job.spec)
         if is_relative and not may_have_it:
-            remedy = "put it on a volume or in an object store"
+            remedy = "put it on a volume that data.claimName names, or in an object store"
             warn(f"warning: group {group.name} reads {path}, but data are not sent to the cluster; {remedy}")
     for warning in drafting_of(job.spec).submission_warnings(job, home):
         warn(f"warning: {warning}")
@@ -171,20 +205,28 @@ def _with_image(job: FederatedJob, image: str) -> FederatedJob:
 
 def _archive(cluster: Cluster, job: FederatedJob, code: Code | None, options: SubmitOptions) -> Archive | None:
     """Return the code to send: the user's files, or else a copy of the code that the spec names."""
+    stated = job.spec.code or CodeSpec()
+    is_required = bool(options.code or options.include)
+    if stated.git:
+        if is_required or (code and code.modules):
+            remedy = "commit and push your files, or remove that field to send them"
+            raise UsageError(f"the pods fetch spec.code.git, so no file or class of this machine is sent; {remedy}")
+        return None
     if options.code is False:
         if options.include:
             raise UsageError(f"{option('--include')} adds files to the code, but no code is sent; remove one option")
+        if stated.requirements:
+            raise UsageError("spec.code.requirements needs its file, but no code is sent; remove it, or send the code")
         return None
-    is_required = bool(options.code or options.include)
     is_wanted = is_required or bool(options.image or job.spec.code)
     if code and (archive := archive_for(cluster, job, code, is_wanted=is_wanted, include=options.include)):
         return archive
     if code and is_required:
         raise UsageError(f"there is no code to send: no pod of the job has a trainer or algorithm in {code.folder}")
-    if job.spec.code is None:
+    if stated.config_map is None:
         return None
-    inform(f"using the code in ConfigMap {job.spec.code.config_map}")
-    return read_archive(cluster, job.spec.code)
+    inform(f"using the code in ConfigMap {stated.config_map}")
+    return read_archive(cluster, stated)
 
 
 def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) -> bool:
@@ -199,16 +241,8 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
             return True
         if error.reason == "AlreadyExists":
             message = f"{error.message}; to delete it first, use {option('--replace', 'True')}"
-        elif 'unknown field "spec.code"' in error.message:
-            message = f"this cluster's fedjob cannot take code; upgrade the chart with its CRD, {WITHOUT_CODE}"
-        elif re.search(r'unknown field "spec.strategy.traits|spec.strategy.name: Invalid value', error.message):
-            message = "this cluster's fedjob cannot run your own algorithm; upgrade the chart with its CRD"
-        elif re.search(r'unknown field "\S*\.(args|torchrunProcesses)"|\.trainer: Invalid value', error.message):
-            message = "this cluster's fedjob cannot run scripts; upgrade the chart with its CRD"
-        elif 'unknown field "spec.privacy' in error.message:
-            message = WITHOUT_PRIVACY
-        elif re.search(r'unknown field "\S*external\.federation', error.message):
-            message = WITHOUT_FEDERATIONS
+        elif known := next((text for words, text in _TOO_OLD.items() if re.search(words, error.message)), None):
+            message = known
         else:
             raise
         raise ClusterError(message, reason=error.reason) from error

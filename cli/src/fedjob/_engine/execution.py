@@ -12,6 +12,7 @@ from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from pathlib import Path
 from typing import Final
 
 from fedjob._engine.code_changes import warn_of_changes, with_code_digest
@@ -25,11 +26,13 @@ from fedjob._engine.runner import Runner
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._engine.working_folders import with_own_folders, working_folders
 from fedjob._errors import UsageError, file_errors
+from fedjob._local.checkout import checked_out, git_of, kept_in, working_folder
 from fedjob._local.code import MODULES_FOLDER
 from fedjob._local.downloads import fetch_missing
 from fedjob._local.folder import RunFolder, choose
 from fedjob._manifest.checks import check_here, flower_notes
 from fedjob._manifest.flower import FLOWER_TRAINER, left_out
+from fedjob._manifest.requirements import check_requirements
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform, observer, option, warn
 from fedjob._page.serve import PageServer
@@ -71,9 +74,15 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
         job = _with_kept_traits(job, run.load())
     # A resumed run of a federation keeps the code that its sites approved, so the user's present files do not count.
     keeps_traits = link is not None and job.spec.strategy.traits is not None
+    resumed_run = None
+    if plan.resume and git_of(job.spec):
+        resumed_run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
+    job, code = checked_out(job, plan.code, plan.home, resumed_run)
+    plan = replace(plan, code=code)
+    check_requirements(job, code)
     if not keeps_traits:
-        job = with_traits(job, plan.code, plan.home)
-    check_here(job, plan.home)
+        job = with_traits(job, code, working_folder(job, code, plan.home))
+    check_here(job, working_folder(job, code, plan.home))
     if scripts_of(job.spec):
         from fedjob._cluster.code.script_reading import warn_of_missing_lines  # noqa: PLC0415 - only for a script
 
@@ -98,9 +107,12 @@ def create_run(wanted: FederatedJob, plan: Plan) -> RunFolder:
     return folder
 
 
-def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[FederatedJob, str]:
-    """Write a job and its code to a locked folder; return it as it runs, and its import path."""
+def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[FederatedJob, str, Path]:
+    """Write a job and its code to a locked folder; return it as it runs, its import path and its working folder."""
     link = plan.link
+    if git_of(wanted.spec):
+        plan = replace(plan, code=kept_in(folder, plan.code))
+    start = working_folder(wanted, plan.code, plan.home)
     code_path = plan.code.write(folder.path / MODULES_FOLDER)
     has_certificate = link.has_tls if link else bool(plan.listen and plan.environment.get(TLS_CERT_VARIABLE))
     wanted = with_code_digest(wanted, plan.code, frozen=link.files if link else {})
@@ -110,20 +122,20 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
         code_path = link.store(folder, code_path)
         link.warn_of_edits(plan.code)
     stored = folder.load() if plan.resume else None
-    wanted = packed(wanted, stored, code_path, plan.home)  # chooses how many clients share a process
+    wanted = packed(wanted, stored, code_path, start)  # chooses how many clients share a process
     with file_errors(folder.job_file):
         if plan.resume:
             warn_of_changes(resumed(wanted, folder), wanted)
         else:
             created(with_own_folders(wanted), folder, plan.home, plan.code.folder)
-    return wanted, code_path
+    return wanted, code_path, start
 
 
 def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
     """Run a valid job to its end."""
     listening = open_listening(wanted, plan.listen, plan.environment)
     with listening or nullcontext(), _claimed(wanted, plan) as folder:
-        wanted, code_path = _store(wanted, plan, folder)
+        wanted, code_path, start = _store(wanted, plan, folder)
         preload(runner.forks, wanted, code_path)
         announce(wanted, folder)
         is_flower_app = wanted.spec.client_groups[0].trainer == FLOWER_TRAINER
@@ -134,10 +146,10 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
             for line in algorithm_hints(wanted):
                 inform(line)
         shared_files: list[str] = []
-        with working_folders(folder, plan.home, shared_files) as variables:
+        with working_folders(folder, start, shared_files) as variables:
             settings = LocalSettings(
                 folder=folder.path.resolve(),
-                trainer_path=str(plan.home),
+                trainer_path=str(start),
                 code_path=code_path,
                 forks=runner.forks,
                 listening=listening,

@@ -18,11 +18,13 @@ from pydantic import ValidationError
 from fedjob._engine.security import Security
 from fedjob._engine.session_sizes import session_sizes
 from fedjob._errors import ManifestError, UsageError
+from fedjob._local.checkout import git_of
 from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._manifest.checks import flower_notes, home_of, problems_here
 from fedjob._manifest.reading import load_manifest
+from fedjob._manifest.requirements import check_requirements
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
 from fedjob_operator._api.problems import Problem
@@ -94,8 +96,12 @@ def session_template(options: ServerOptions) -> FederatedJob:
     if len(manifest.spec.client_groups) > 1:
         message = "a server needs exactly one client group, which describes all registered clients"
         raise ManifestError([Problem("spec.clientGroups", message)])
+    if git_of(manifest.spec):
+        remedy = "check that commit out, put the manifest there, and remove the field"
+        raise ManifestError([Problem("spec.code.git", f"a server's clients are external, and fetch nothing; {remedy}")])
     if options.file:
         home = home_of(options.file)
+        check_requirements(manifest, Code(home))
         manifest = with_traits(manifest, Code(home), home)  # imports a user's algorithm to learn what it needs
     try:
         job = _served(manifest, options)

@@ -17,6 +17,7 @@ SERVERS_FIELDS: Final = (
     "evaluation.modes",
     "evaluation.periodRounds",
     "clientPods",
+    "code.git",
     "privacy.secureAggregation",
     "privacy.differential",
 )

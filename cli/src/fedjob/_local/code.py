@@ -9,11 +9,14 @@ from pathlib import Path
 from typing import Final
 
 from fedjob._errors import file_errors
+from fedjob_protocol._user_code.sources import GitSource
 
 CODE_FOLDER_ANNOTATION: Final = "fedjob.dev/code-folder"
 """The annotation in which a job on this machine records `Code.folder`."""
 MODULES_FOLDER: Final = "fedjob-code"
 """Subfolder of a run with `Code.modules`."""
+CHECKOUT_FOLDER: Final = "git-code"
+"""Subfolder of a run with the files of ``spec.code.git``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +29,10 @@ class Code:
     """Source of the modules that were made from notebook cells, by file name."""
     goes_to_sites: bool = False
     """True if a submission also sends it to the sites of the job's federation."""
+    git: GitSource | None = None
+    """The commit that has the code in place of `folder`, for a submitted job. It is fetched when it is needed."""
+    owner: object = field(default=None, compare=False)
+    """An object with which a temporary `folder` ends."""
 
     def write(self, folder: Path) -> str:
         """Write the modules to a folder, and return the import path of all the code."""

@@ -21,7 +21,7 @@ from filelock import FileLock, Timeout
 from pydantic import BaseModel, ValidationError
 
 from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, ResultError, UsageError, file_errors
-from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER, Code
+from fedjob._local.code import CHECKOUT_FOLDER, CODE_FOLDER_ANNOTATION, MODULES_FOLDER, Code
 from fedjob._local.http import call
 from fedjob._observer import observer, option
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, read_job
@@ -52,7 +52,8 @@ LOCK_SECONDS = 0.2
 LOOK_SECONDS = 0.02
 """Timeout of the lock when it is taken only to see whether a job runs."""
 _RUN_FILES = re.compile(
-    r"job\.json(\.new)?|run-options\.json|lock|logs|run|clients|client-files|fedjob-code|sent-code|aggregator(-\d+)?"
+    r"job\.json(\.new)?|run-options\.json|lock|logs|run|clients|client-files|aggregator(-\d+)?"
+    r"|fedjob-code|sent-code|git-code(\.partial)?"
 )
 """Names of the files and folders of a run."""
 Line = TypeVar("Line", bound=BaseModel)
@@ -239,7 +240,10 @@ class RunFolder:
 
     def code(self) -> Code:
         """Return the user's code that the run was started with."""
-        annotations = self.load().metadata.annotations
+        job = self.load()
+        if job.spec.code and job.spec.code.git:
+            return Code((self.path / CHECKOUT_FOLDER).resolve())
+        annotations = job.metadata.annotations
         recorded = annotations.get(CODE_FOLDER_ANNOTATION) or annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")
         with file_errors(self.path):
             modules = {file.name: file.read_text(encoding="utf-8") for file in self.path.glob(f"{MODULES_FOLDER}/*.py")}

@@ -12,8 +12,13 @@ from pathlib import Path
 from pydantic.alias_generators import to_camel
 
 from fedjob._errors import EXIT_USAGE, ManifestError, StorageError
+from fedjob._local.checkout import checked_out, git_of, title_of, working_folder
+from fedjob._local.code import Code
+from fedjob._local.data_paths import claimed_sections, local_sections, unmounted_claims
 from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
+from fedjob._manifest.requirements import check_requirements
+from fedjob._manifest.traits import with_traits
 from fedjob._manifest.workload import drafting_of
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import scripts_of
@@ -27,6 +32,16 @@ from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol._user_code.scripts import find_script
 from fedjob_protocol.declaration import ENTRY_POINTS
+
+
+def runnable(job: FederatedJob, code: Code, home: Path) -> tuple[FederatedJob, Code, Path]:
+    """Return a job with its traits, its code and its working folder; raise `FedjobError` if it cannot run here."""
+    job, code = checked_out(job, code, home)
+    folder = working_folder(job, code, home)
+    check_requirements(job, code)
+    job = with_traits(job, code, folder)
+    check_here(job, folder)
+    return job, code, folder
 
 
 def check_here(job: FederatedJob, home: Path) -> None:
@@ -47,7 +62,7 @@ def problems_here(job: FederatedJob) -> list[Problem]:
     """Return the features that this machine does not support. Strategies may be installed as packages."""
     is_built_in = job.spec.strategy.name in STRATEGIES
     installed = [] if is_built_in else [entry.name for entry in entry_points(group=ENTRY_POINTS)]
-    return local_problems(job, [*STRATEGIES, *installed])
+    return [*local_problems(job, [*STRATEGIES, *installed]), *unmounted_claims(job)]
 
 
 def missing_paths(job: FederatedJob, folder: Path) -> list[Problem]:
@@ -71,12 +86,11 @@ def missing_paths(job: FederatedJob, folder: Path) -> list[Problem]:
 def _locations(job: FederatedJob) -> dict[str, str]:
     """Return the paths and URLs of a job by field."""
     spec = job.spec
-    data = {"spec.data": spec.data, "spec.evaluation.data": spec.evaluation.data}
-    data |= {f"spec.clientGroups[{index}].data": group.data for index, group in enumerate(spec.client_groups)}
-    paths = {f"{field}.path": source.path for field, source in data.items() if source}
+    data = local_sections(spec)
+    paths = {f"{field}.path": source.path for field, source in data.items()}
     paths["spec.model.initFrom.file"] = spec.model.init_from.file if spec.model.init_from else None
     for field, source in data.items():
-        if source is None or not source.parameters:
+        if not source.parameters:
             continue
         # Parameters may name the test data. Only their URLs are checked here.
         for key, value in source.parameters.items():
@@ -93,7 +107,7 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
             problems.append(Problem(field, url_problem(path) or problem))
     data = job.spec.data
     if data and data.name in DATA_SETS_WITH_PATH:
-        lacks_path = data.path is None and _reads_default_path(job, data.name)
+        lacks_path = data.path is None and not claimed_sections(job.spec) and _reads_default_path(job, data.name)
         if lacks_path:
             problems.append(Problem("spec.data.path", f"missing; {data.name} needs the path of a file or folder"))
     other_files = drafting_of(job.spec).missing_here(job, folder)  # such as a pretrained model
@@ -104,9 +118,15 @@ def _missing_scripts(job: FederatedJob, folder: Path) -> Iterator[Problem]:
     for position, command in scripts_of(job.spec).items():
         is_evaluated = position == 0 and needs_evaluator(job)  # the evaluator runs the first group's script
         runs_here = is_evaluated or job.spec.client_groups[position].external is None
-        if runs_here and find_script(command.script, str(folder)) is None:
-            message = f"there is no {folder / command.script}; give the script's path from the manifest's folder"
-            yield Problem(f"spec.clientGroups[{position}].trainer", message)
+        field = f"spec.clientGroups[{position}].trainer"
+        if git := git_of(job.spec):
+            if not (folder / command.script).is_file():
+                remedy = "name a commit that has it, and give its path from spec.code.git.path"
+                yield Problem(field, f"{title_of(git)} has no {command.script}; {remedy}")
+        elif runs_here and find_script(command.script, str(folder)) is None:
+            yield Problem(
+                field, f"there is no {folder / command.script}; give the script's path from the manifest's folder"
+            )
 
 
 def invalid_scripts(job: FederatedJob, folder: Path) -> list[Problem]:

@@ -11,6 +11,8 @@ from typing import Any
 import numpy as np
 
 from fedjob._errors import ResultError, UsageError
+from fedjob._local.checkout import check_has_files, git_of
+from fedjob._local.code import CODE_FOLDER_ANNOTATION
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
 from fedjob._results.progress import rounded
@@ -34,8 +36,19 @@ def check_has_model(source: ResultSource, job: FederatedJob) -> None:
 
 def manifest_folder(job: FederatedJob) -> Path:
     """Return the folder at which a job's relative paths start; the current one if this machine lacks it."""
-    home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
+    annotation = CODE_FOLDER_ANNOTATION if git_of(job.spec) else MANIFEST_FOLDER_ANNOTATION
+    home = Path(job.metadata.annotations.get(annotation, "."))
     return home if home.is_dir() else Path()
+
+
+def code_folder(job: FederatedJob) -> Path:
+    """Return the absolute folder of a job's code. With ``code.git``, the current one has to have that commit."""
+    home = manifest_folder(job)
+    if (git := git_of(job.spec)) is None:
+        return Path(job.metadata.annotations.get(CODE_FOLDER_ANNOTATION, home.resolve()))
+    if home == Path():  # the job may be a stranger's, so only code that the user has checked out is run
+        check_has_files(home.resolve(), git)
+    return home.resolve()
 
 
 def choose_round(job: FederatedJob, which: str | None) -> int:

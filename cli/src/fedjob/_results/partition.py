@@ -13,7 +13,8 @@ from typing import Final
 import numpy as np
 from pydantic import ValidationError
 
-from fedjob._errors import EXIT_USAGE, DataError, UsageError, file_errors
+from fedjob._errors import EXIT_USAGE, DataError, ManifestError, UsageError, file_errors
+from fedjob._local.data_paths import unmounted_claims
 from fedjob._local.processes import run_module
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.trial import data_at_sites
@@ -39,6 +40,8 @@ def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     Raises:
         DataError: If the data cannot be read or divided.
     """
+    if problems := unmounted_claims(job):
+        raise ManifestError(problems)
     certain_request, uncertain_groups = survey_request(job)
     _, unknown = survey_request(job, is_hopeful=True)
     assumed = [name for name in uncertain_groups if name not in unknown]

@@ -17,7 +17,8 @@ from typing import Any, Final, TypeAlias
 
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import FedjobError, ResultError, UsageError, file_errors
-from fedjob._local.code import MODULES_FOLDER, Code
+from fedjob._local.checkout import fetched, git_of, title_of
+from fedjob._local.code import CHECKOUT_FOLDER, MODULES_FOLDER, Code
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import call
 from fedjob._local.programs import start_predictor
@@ -116,6 +117,8 @@ def _predict_here(
             message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
             remedy = f"pull a client's model with {option('--client')}, and pass it as {option('--model')}"
             warn(f"note: spec.model.exclude: {message}; {remedy}")
+        if code and code.git:
+            code = fetched(code.git)
         trainer_path = code.write(scratch) if code else None
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=trainer_path)
         if owner is not None:  # that client's trainer, held-out examples and units
@@ -124,18 +127,22 @@ def _predict_here(
         _refuse_script(config.trainer)
         if config.trainer is not None and code is None:
             message = f"needs the code of {config.trainer}; set its folder with {option('--trainer-path')}"
-            notebook_code = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None
-            if notebook_code and notebook_code.exists():
-                message += f" (it is in {notebook_code})"
-            raise UsageError(f"{source.target} {message}")
+            raise UsageError(f"{source.target} {message}{_where_code_is(source, job)}")
         if isinstance(source, ClusterJob):  # this machine may lack the cluster's GPUs
             config = config.model_copy(update={"device": Device.AUTO})
-        client = stack.enter_context(
-            closing(start_predictor(config, log=scratch / "client.log", folder=manifest_folder(job)))
-        )
+        folder = code.folder if code and git_of(job.spec) else manifest_folder(job)
+        client = stack.enter_context(closing(start_predictor(config, log=scratch / "client.log", folder=folder)))
         with observer().waiting("loading the model"):
             url = client.url() + inputs.path
             return ask(lambda part: call(url, "the client", **part)), _class_names(job, records)
+
+
+def _where_code_is(source: Source, job: FederatedJob) -> str:
+    """Return a hint in brackets, if it is known. The code may be a stranger's, so the user has to name it."""
+    git = git_of(job.spec)
+    if isinstance(source, RunFolder) and (kept := source.path / (CHECKOUT_FOLDER if git else MODULES_FOLDER)).exists():
+        return f" (it is in {kept})"
+    return f" (check out {title_of(git)})" if git else ""
 
 
 def _model_file(source: Source, job: FederatedJob, model: int | Path | bytes, scratch: Path) -> Path:

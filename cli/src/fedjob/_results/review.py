@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from fedjob._errors import FedjobError
+from fedjob._local.checkout import working_folder
 from fedjob._local.code import Code
+from fedjob._manifest.requirements import missing_requirements
 from fedjob._manifest.traits import probed
 from fedjob._manifest.validation import validated
 from fedjob._observer import inform, warn
@@ -31,17 +33,20 @@ def review(
     """Return the problems that prevent a run on this machine, and the privacy budget that the job would spend.
 
     Args:
-        written: The job as its manifest has it.
-        code: The user's code.
-        home: Start of relative paths.
+        written: The job as its manifest has it, after `checked_out`.
+        code: The user's code, likewise.
+        home: The manifest's folder.
         cluster: The cluster of the job's federation, if it is on one.
 
     Raises:
         FedjobError: If the job can run neither here nor on a cluster.
     """
-    job, problems = probed(written, code, home)  # adds the algorithm's traits
+    missing = missing_requirements(written, code)
+    folder = working_folder(written, code, home)
+    job, problems = probed(written, code, folder)  # adds the algorithm's traits
+    problems = [*missing, *problems]
     with code.import_path() as path:
-        problems += validated(job, home, path)
+        problems += validated(job, folder, path)
     if scripts_of(job.spec):
         from fedjob._cluster.code.script_reading import warn_of_missing_lines
 

@@ -90,6 +90,7 @@ def test_no_program_of_the_repository_runs(tmp_path):
     assert (tmp_path / "ran").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "more",
     [{"table.py": f"# {random.Random(0).randbytes(1 << 20).hex()}"}, {f"m/{n}.py": "" for n in range(MAX_FILES)}],

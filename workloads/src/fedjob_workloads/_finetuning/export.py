@@ -16,10 +16,9 @@ from typing import Any, ClassVar, Final
 from typing_extensions import override
 
 from fedjob._errors import ProgramError, UsageError, file_errors
-from fedjob._local.code import CODE_FOLDER_ANNOTATION
 from fedjob._local.processes import BASE_SECONDS, run_module
 from fedjob._observer import observer, option
-from fedjob._results.models import manifest_folder
+from fedjob._results.models import code_folder, manifest_folder
 from fedjob._results.workload import FolderFormat, ModelFormat, SuggestedFolder, WorkloadExport
 from fedjob_operator._api.examples import job_traits
 from fedjob_operator._api.resolve import scripts_of
@@ -155,7 +154,7 @@ def _export(job: FederatedJob, checkpoint: Path, digest: str, folder: Path, clas
 def _export_by_script(job: FederatedJob, checkpoint: Path, digest: str, folder: Path) -> None:
     """Start the script as the job's first client that has it, in one process."""
     home = manifest_folder(job).resolve()
-    code = job.metadata.annotations.get(CODE_FOLDER_ANNOTATION, str(home))
+    code = str(code_folder(job))
     groups = {job.spec.client_groups[position].name for position in scripts_of(job.spec)}
     index = next(entry.first for entry in job.status.layout if entry.group in groups)
     config = client_config(

@@ -55,6 +55,8 @@ class Archive:
 
 def read_archive(cluster: Cluster, code: CodeSpec) -> Archive:
     """Return the code that a spec names."""
+    assert code.config_map is not None
+    assert code.digest is not None
     try:
         config_map = cluster.request("GET", cluster.path(CONFIG_MAPS, code.config_map))
         content = b64decode(config_map.get("binaryData", {}).get(ARCHIVE_KEY, ""))

@@ -74,18 +74,14 @@ def lacking_in_aggregator(libraries: Iterable[str]) -> list[str]:
     return sorted(set(libraries) - {*sys.stdlib_module_names, *_AGGREGATOR.split()})
 
 
-def packages_of(libraries: Iterable[str]) -> set[str]:
-    """Return the names that pip knows modules by.
+def packages_of(libraries: Iterable[str]) -> dict[str, str]:
+    """Return the name that pip knows each module by.
 
     Our own are left out: they are in no index, so pip could install a stranger's package of that name.
     """
-    installed = packages_distributions()
-    packages = set()
-    for name in libraries:
-        if not name.startswith("fedjob"):
-            distributions = installed.get(name, [name])
-            packages.add(_PACKAGES.get(name) or distributions[0])
-    return packages
+    names = [name for name in libraries if not name.startswith("fedjob")]
+    installed = packages_distributions() if set(names) - _PACKAGES.keys() else {}  # slow
+    return {name: _PACKAGES.get(name) or installed.get(name, [name])[0] for name in names}
 
 
 def brings_code(template: Mapping[str, Any] | None, program: str = "client") -> bool:

@@ -21,17 +21,19 @@ from fedjob._cluster.code.images import (
     lacking,
     lacking_in_aggregator,
     library_of,
-    packages_of,
     stock_name,
 )
+from fedjob._cluster.code.libraries import image_recipe, library_advice, unlisted
 from fedjob._cluster.code.script_reading import script_use
 from fedjob._cluster.code.selection import Selection, module_paths
 from fedjob._cluster.code.state import declares_state
 from fedjob._cluster.code.tracked import tracked_files
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
+from fedjob._manifest.requirements import requirements_of
 from fedjob._observer import inform, option, warn
 from fedjob_operator._api.resolve import federation_group, runs_own_code, script_of, traits
+from fedjob_operator._api.spec import CodeSpec
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import needs_evaluator
@@ -40,7 +42,8 @@ from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, digest_of, pack
 from fedjob_protocol._user_code.imports import ImportCertainty
-from fedjob_protocol._user_code.settings import dockerfile, entry_modules
+from fedjob_protocol._user_code.requirements import Required
+from fedjob_protocol._user_code.settings import entry_modules
 
 SHOWN: Final = 8
 """Files that are named for each reason to leave them out."""
@@ -94,31 +97,24 @@ def archive_for(
         UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
     """
     trainers = list(_trainers(job))
-    algorithm = _for_aggregator(cluster, job, code, include)
+    stated = job.spec.code or CodeSpec()
+    if stated.config_map and stated.requirements and not (code.folder / stated.requirements).exists():
+        return None  # the job has been submitted before, from another folder
+    requirements = requirements_of(job, code)
+    algorithm = _for_aggregator(cluster, job, code, include, requirements)
     for_sites = [*_for_sites(job, code).values()] if code.goes_to_sites else []
     needs_chart_image = not all(trainer.has_image for trainer in trainers)
     chart_image = default_image(cluster) if needs_chart_image else Image.CUSTOM
     # No image has the classes of notebook cells, and all pods must run the same algorithm.
     is_wanted = is_wanted or bool(code.modules or algorithm or for_sites)
-    sent = [*for_sites]
-    for trainer in trainers:
-        image = Image.CUSTOM if trainer.has_image else chart_image
-        if not trainer.is_in(code):
-            if job.spec.code is None:
-                _report_absent(trainer, code, image)
-        elif image is Image.CUSTOM and not is_wanted and not trainer.stock_name:
-            remedy = f"to send the one in {code.folder}, use {option('--code', 'True')}"
-            risk = f"Otherwise the group gets no code, and fails unless its image has {trainer.title}"
-            warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}. {risk}")
-        else:
-            sent.append(trainer)
-    if not sent and not algorithm:
+    sent = [*for_sites, *_recipients(trainers, code, stated, chart_image, is_wanted=is_wanted)]
+    if not sent and not algorithm and not stated.requirements:
         return None
     has_stock_name = any(trainer.stock_name for trainer in sent)
     is_fallback = (chart_image is Image.UNKNOWN or has_stock_name) and not is_wanted
     try:
         selection = _select(job, code, sent, include, algorithm)
-        content = _packed(selection)
+        content = _packed(selection, code)
     except UsageError as error:
         would_lack_trainer = chart_image is Image.STOCK and not all(trainer.has_image for trainer in sent)
         if not is_fallback or would_lack_trainer:
@@ -129,10 +125,10 @@ def archive_for(
     on_chart_image = [trainer for trainer in sent if not trainer.has_image]
     is_same_selection = on_chart_image == sent and not algorithm
     checked = selection if is_same_selection else _select(job, code, on_chart_image, include)
-    has_torch = "torch" in _libraries(checked, ImportCertainty.OPTIONAL)
+    has_torch = "torch" in _libraries(checked, ImportCertainty.OPTIONAL) or _wants_torch(stated, requirements)
     if has_torch and chart_image is Image.STOCK:
         chart_image = default_image(cluster, has_torch=True)
-    _check_libraries(checked, chart_image)
+    _check_libraries(job, code, checked, chart_image, has_torch=has_torch)
     _warn_without_torch(job, code, sent, include)
     whole = selection
     # A claim can only be continued with the same archive, and earlier releases sent no tracked files.
@@ -149,8 +145,39 @@ def archive_for(
         "torch": has_torch,
         "fallback": is_fallback,
     }
+    if stated.requirements:
+        fields["requirements"] = stated.requirements
+    if stated.groups and not stated.config_map:  # the user's choice, not that of an earlier submission
+        fields["groups"] = list(stated.groups)
     has_state = job.spec.client_state is None and _keeps_state(job, groups, selection, code)
     return Archive(content, sorted(whole.files), fields, has_state)
+
+
+def _recipients(
+    trainers: list[_Trainer], code: Code, stated: CodeSpec, chart_image: Image, *, is_wanted: bool
+) -> Iterator[_Trainer]:
+    """Yield the trainers whose groups get the archive, and report the others."""
+    for trainer in trainers:
+        image = Image.CUSTOM if trainer.has_image else chart_image
+        if not trainer.is_in(code):
+            may_be_in_package = stated.requirements and not trainer.command
+            if not stated.config_map and not may_be_in_package:
+                _report_absent(trainer, code, image)
+            if stated.requirements:
+                yield trainer
+        elif image is Image.CUSTOM and not is_wanted and not trainer.stock_name:
+            remedy = f"to send the one in {code.folder}, use {option('--code', 'True')}"
+            risk = f"Otherwise the group gets no code, and fails unless its image has {trainer.title}"
+            warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}. {risk}")
+        else:
+            yield trainer
+
+
+def _wants_torch(stated: CodeSpec, requirements: Iterable[Required]) -> bool:
+    """Return whether the manifest asks for the image with PyTorch, or its requirements would install that."""
+    modules = {required.name.replace("-", "_") for required in requirements}
+    builds_on_torch = any(module in _ON_TORCH or module.startswith("torch") for module in modules)
+    return builds_on_torch or (stated.torch and not stated.config_map)
 
 
 def _keeps_state(job: FederatedJob, groups: list[str], selection: Selection, code: Code) -> bool:
@@ -189,7 +216,7 @@ def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -
     trainers = [*_for_sites(job, code).values()]
     selection = _select(job, code, trainers, include)
     try:
-        content = _packed(selection)
+        content = _packed(selection, code)
     except UsageError as error:
         raise UsageError(f"{error.message}; send less, or ask the sites to install and list your classes") from None
     selection, content = _with_tracked(selection, content, code, has_sites=True)
@@ -230,17 +257,19 @@ def warn_unsent(error: FedjobError) -> None:
     warn(f"warning: no code is sent, so the job fails unless the group's or the chart's image has the trainer: {error}")
 
 
-def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...]) -> list[str]:
+def _for_aggregator(
+    cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...], requirements: tuple[Required, ...]
+) -> list[str]:
     """Return the algorithm's module if it is in the code; raise `UsageError` if the aggregator could not import it."""
     if (module := module_of(job.spec.strategy.name)) is None:
         return []
     modules = [module] if module_paths(code, module) else []
     has_own_image = brings_code(job.spec.aggregator.template, "aggregator")
-    may_be_in_stored_code = job.spec.code is not None and not modules
+    may_be_in_stored_code = job.spec.code is not None and job.spec.code.config_map and not modules
     if has_own_image or may_be_in_stored_code:
         return modules
     selection = _select(job, code, trainers=[], include=include, more=[module])
-    if missing := lacking_in_aggregator(_libraries(selection, ImportCertainty.CERTAIN)):
+    if missing := unlisted(lacking_in_aggregator(_libraries(selection, ImportCertainty.CERTAIN)), requirements):
         problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
         if modules:
             advice = "Import what only sites need inside `contribute`, and keep the trainer in another file"
@@ -248,9 +277,9 @@ def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tu
             advice = f"Put {module} into {code.folder}"
         remedy = f"{advice}; or name an image that has it in spec.aggregator.template."
         image = default_image(cluster, program="aggregator")
-        if image is Image.STOCK:
+        if image is Image.STOCK and not requirements:  # one of those may bring it along
             raise UsageError(problem, remedy=remedy)
-        if image is Image.UNKNOWN:
+        if image is not Image.CUSTOM:
             warn(f"warning: {problem}, so the job may fail. {remedy}")
     return modules
 
@@ -286,7 +315,8 @@ def _select(
     with file_errors(code.folder):
         texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters), settings])
         scripts = [command.script for command in commands]
-        selection = Selection(code, [*modules, *more], include, texts, paths, scripts=scripts)
+        file = spec.code.requirements if spec.code else None
+        selection = Selection(code, [*modules, *more], include, texts, paths, scripts=scripts, requirements=file)
     has_torchrun = any(command.torchrun_processes for command in commands)
     if has_torchrun or (commands and _libraries(selection, ImportCertainty.OPTIONAL) & _ON_TORCH):
         selection.libraries["torch"] = ImportCertainty.CERTAIN
@@ -322,14 +352,6 @@ def _libraries(selection: Selection, least: ImportCertainty) -> set[str]:
     return {library_of(name) for name, need in selection.libraries.items() if need >= least}
 
 
-def _recipe(libraries: set[str], copies: Iterable[str] = ()) -> str:
-    """Return advice with a Dockerfile that installs the missing libraries, and has the files in ``copies``."""
-    has_torch = "torch" in libraries
-    lines = dockerfile(packages_of(lacking(libraries, has_torch=has_torch)), copies, has_torch=has_torch)
-    where = "as `image` of the client groups" if copies else f"with {option('--image', 'NAME')}"
-    return "\n    ".join([f"Build an image from this Dockerfile, push it, and name it {where}:", *lines])
-
-
 def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
     absent = [trainer.title] if trainer.command else lacking(map(library_of, trainer.entries), has_torch=False)
     if not absent or image is Image.CUSTOM:
@@ -337,19 +359,25 @@ def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
     problem = f"group {trainer.group} names no image, and {trainer.title} is not in {code.folder}"
     copies = [f"{name}.py" if name in trainer.entries else name for name in absent]
     library = "torch" if trainer.command else library_of(trainer.module)
-    remedy = _recipe({library} - set(absent), copies)
+    remedy = image_recipe(code, {library} - set(absent), copies)
     if image is Image.STOCK:
         raise UsageError(f"{problem}; put it there, or into an image", remedy=remedy)
     warn(f"warning: {problem}; the job fails unless the chart's image has it. {remedy}")
 
 
-def _check_libraries(selection: Selection, image: Image) -> None:
+def _check_libraries(job: FederatedJob, code: Code, selection: Selection, image: Image, *, has_torch: bool) -> None:
     libraries = _libraries(selection, ImportCertainty.LIKELY)
-    has_torch = "torch" in _libraries(selection, ImportCertainty.OPTIONAL)
-    if image is Image.CUSTOM or not (missing := lacking(libraries, has_torch=has_torch)):
+    missing = unlisted(lacking(libraries, has_torch=has_torch), requirements_of(job, code))
+    if image is Image.CUSTOM or not missing:
         return
     problem = f"the trainer imports {', '.join(missing)}, which the stock client image lacks"
-    remedy = "Import fedjob_client instead, or move the import." if missing == ["fedjob"] else _recipe(libraries)
+    if missing == ["fedjob"]:
+        remedy = "Import fedjob_client instead, or move the import."
+    elif job.spec.code and (file := job.spec.code.requirements):
+        warn(f"warning: {problem}; unless a package in {file} brings it along, add it there")
+        return
+    else:
+        remedy = library_advice(job, code, libraries)
     if image is Image.STOCK and _libraries(selection, ImportCertainty.CERTAIN).intersection(missing):
         raise UsageError(problem, remedy=remedy)
     warn(f"warning: {problem}, so the job may fail. {remedy}")
@@ -363,12 +391,12 @@ def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer],
             warn(f"warning: {problem}, so the job may fail; name client-torch, or no image")
 
 
-def _packed(selection: Selection) -> bytes:
+def _packed(selection: Selection, code: Code) -> bytes:
     content, excess = _within_limits(selection)
     if excess:
         copies = {name.partition("/")[0] for name in selection.sizes}
         raise UsageError(
-            f"the code has {excess}", remedy=_recipe(_libraries(selection, ImportCertainty.LIKELY), copies)
+            f"the code has {excess}", remedy=image_recipe(code, _libraries(selection, ImportCertainty.LIKELY), copies)
         )
     return content
 

@@ -54,7 +54,7 @@ class Selection:
         data: Paths of the job's data.
         scripts: The relative paths of the scripts that pods run. Their imports are also sought beside them.
         stays_here: The files are only read, so Python files are not left out for their secrets or their place.
-        spare: Names that may be those of further modules.
+        requirements: The relative path of a file that pods need, whatever its size and suffix.
 
     Raises:
         UsageError: If an imported module is invalid or would be left out, or a pattern matches nothing.
@@ -70,7 +70,7 @@ class Selection:
         *,
         scripts: Iterable[str] = (),
         stays_here: bool = False,
-        spare: Iterable[str] = (),
+        requirements: str | None = None,
     ) -> None:
         self.files: dict[str, bytes] = {}
         self.sizes: dict[str, int] = {}
@@ -90,12 +90,12 @@ class Selection:
         self._included = {path for pattern in include for path in _matches(code.folder, pattern)}
         self._queue = [(path, ImportCertainty.SPARE) for path in sorted(self._included)]
         self._queue += [(script, ImportCertainty.CERTAIN) for script in self._scripts]
+        if requirements:
+            self._included.add(code.folder / requirements)
+            self._queue.append((code.folder / requirements, ImportCertainty.CERTAIN))
         for module in modules:
             self._import(module, ImportCertainty.CERTAIN)
-        for module in spare:
-            self._import(module, ImportCertainty.SPARE)
-        while self._queue:
-            self._visit(*self._queue.pop())
+        self._follow_queue()
         self._names = {part for text in self._texts for part in text.split("/")}
         self._add_settings(code.folder, self._names)
 
@@ -152,11 +152,21 @@ class Selection:
         """Add the tracked modules that the settings name, as in ``_target_: nets.small.Net``, and their imports."""
         settings = [content for name, content in self.files.items() if not name.endswith(".py")]
         names = {name for content in settings for name in _DOTTED_NAME.findall(content.decode(errors="replace"))}
-        modules = {name for name in names if not name.endswith(".py")}
-        reached = Selection(self._code, (), scripts=map(self._name, self._scripts), stays_here=True, spare=modules)
-        for name in sorted(tracked.intersection(reached.sizes)):
+        reader = Selection(self._code, (), scripts=map(self._name, self._scripts), stays_here=True)
+        for name in sorted(tracked & reader.reached_by(name for name in names if not name.endswith(".py"))):
             if name.endswith(".py") and not _NOT_PORTABLE.search(name):
                 self._add_unasked(name, tracked)
+
+    def reached_by(self, names: Iterable[str]) -> set[str]:
+        """Add the spare modules among some dotted names, with their imports; return the paths of all files."""
+        for name in names:
+            self._import(name, ImportCertainty.SPARE)
+        self._follow_queue()
+        return set(self.sizes)
+
+    def _follow_queue(self) -> None:
+        while self._queue:
+            self._visit(*self._queue.pop())
 
     @property
     def missed(self) -> list[str]:
