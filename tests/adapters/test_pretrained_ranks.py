@@ -7,6 +7,7 @@ import torch
 from fedjob_client.torch._ranks.processes import processes
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
+from fedjob_workloads._finetuning.trainers.recomputation import start_recomputing
 from tests.adapters import tiny_bases
 from tests.adapters.test_pretrained import IMAGE, LANGUAGE, TEXT, dataset, trainer_of
 
@@ -41,6 +42,17 @@ def test_without_dropout_two_ranks_give_the_update_of_one_device(tmp_path, monke
     for key, array in one.delta.items():
         np.testing.assert_allclose(two.delta[key], array, atol=1e-5, err_msg=key)
     assert two.metrics == pytest.approx(one.metrics, abs=1e-5)
+
+
+@pytest.mark.parametrize(("name", "kind", "lora"), [(IMAGE, "timm", None), (TEXT, "bert", {"rank": 2})])
+def test_two_ranks_give_the_same_bits_with_gradient_checkpointing(tmp_path, monkeypatch, name, kind, lora):
+    items, labels = (tiny_bases.pictures if name == IMAGE else tiny_bases.texts)(8)
+    trainer = trainer_of(name, dataset(items, labels), base=str(tiny_bases.write_base(kind, tmp_path)), lora=lora)
+    monkeypatch.setenv(GPUS_VARIABLE, "2")
+    params, config = trainer.init(0), TrainConfig(round=1, batch_size=4, learning_rate=0.05)
+    plain = trainer.train(params, config)
+    assert start_recomputing(trainer.model)
+    np.testing.assert_equal(trainer.train(params, config).delta, plain.delta)
 
 
 def test_a_base_of_timm_with_batch_norm_moves_in_the_same_direction(tmp_path, monkeypatch):

@@ -31,6 +31,12 @@ def is_initialized():
     return _backend.owning_process() == os.getpid()
 
 
+def __getattr__(name):
+    if name == "_initialized":  # gradient checkpointing repeats a device's random numbers only if this is true
+        return is_initialized()
+    raise AttributeError(name)
+
+
 def _is_in_bad_fork():
     return _backend.owning_process() not in (0, os.getpid())
 

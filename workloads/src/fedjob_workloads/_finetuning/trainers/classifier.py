@@ -87,7 +87,7 @@ class Classifier(PretrainedTrainer, ABC):
         rows = len(test)
         if rows == 0:
             raise DataError("evaluation: there are no held-out examples")
-        log_probabilities = self._log_probabilities(params, test.x)
+        log_probabilities = self._log_probabilities(params, self._held_out_batches())
         loss = -float(log_probabilities[np.arange(rows), test.y].sum())
         correct = int((log_probabilities.argmax(1) == test.y).sum())
         metrics = {"loss": loss / rows, "accuracy": correct / rows}
@@ -109,26 +109,28 @@ class Classifier(PretrainedTrainer, ABC):
     @override
     def predict(self, params: Params, inputs: Iterable[Any]) -> Array:
         """Return the probabilities of the classes, with one row for each image or text."""
-        probabilities: Array = np.exp(self._log_probabilities(params, inputs))
+        probabilities: Array = np.exp(self._log_probabilities(params, self._batches(inputs)))
         return probabilities
 
-    def _log_probabilities(self, params: Params, items: Iterable[Any]) -> Array:
+    def _log_probabilities(self, params: Params, batches: Iterable[Any]) -> Array:
         """Return the logarithms of the predicted probabilities, as ``(items, classes)``."""
         with gpu_errors("evaluating on the GPU"), torch.no_grad(), reproducible(), without_nan_filling():
             self.load(params)
             self.model.eval()
-            logits = [self._logits(batch).cpu().double() for batch in _batches(items, self.evaluation_rows)]
+            logits = [self._logits(batch).cpu().double() for batch in batches]
         if not logits:
             return np.empty((0, self.data.num_classes or 0))
         log_probabilities: Array = torch.cat(logits).log_softmax(-1).numpy()
         return log_probabilities
 
-    def _logits(self, items: list[Any]) -> Any:
-        logits, _ = self.forward(on_device(self.device, self._batch(items)))
+    def _logits(self, batch: Any) -> Any:
+        logits, _ = self.forward(on_device(self.device, batch))
         return logits
 
+    def _held_out_batches(self) -> Iterable[Any]:
+        return self._batches(self.data.test.x)
 
-def _batches(items: Iterable[Any], size: int) -> Iterator[list[Any]]:
-    rest = iter(items)
-    while batch := list(islice(rest, size)):
-        yield batch
+    def _batches(self, items: Iterable[Any]) -> Iterator[Any]:
+        rest = iter(items)
+        while some := list(islice(rest, self.evaluation_rows)):
+            yield self._batch(some)

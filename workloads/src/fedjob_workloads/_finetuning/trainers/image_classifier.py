@@ -5,21 +5,25 @@ normalises images as the base expects, or to the job's ``imageSize``. Bases of t
 ``TimmWrapper``, and keep the settings of their processor within their configuration.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
+import torch
 import transformers
 from PIL import Image
 from typing_extensions import override
 
 from fedjob_client._gpu import named as gpu_errors
 from fedjob_client.errors import SettingsError, one_line
+from fedjob_client.torch._device import usable_gpus
 from fedjob_client.trainer import ClientContext
 from fedjob_workloads._finetuning.declaration import ImageModelParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
 from fedjob_workloads._finetuning.trainers.classifier import Classifier
-from fedjob_workloads._finetuning.trainers.pretrained import NO_REMOTE_CODE
+from fedjob_workloads._finetuning.trainers.pretrained import NO_REMOTE_CODE, SplitName
+from fedjob_workloads._finetuning.trainers.workers import BATCHES_PER_WORKER, WorkerLoader, affordable_workers
 
 
 class ImageClassifierTrainer(Classifier):
@@ -75,10 +79,33 @@ class ImageClassifierTrainer(Classifier):
         return dict(self.processor(list(items), return_tensors="pt"))
 
     @override
+    def make_loader(self, split: SplitName, batch_size: int, generator: Any = None) -> Iterable[Any]:
+        loader: Any = super().make_loader(split, batch_size, generator)
+        if self.device.type != "cuda":  # the training itself takes the cores
+            return cast("Iterable[Any]", loader)
+        return WorkerLoader(loader, partial(self._count_workers, loader, split))
+
+    def _count_workers(self, loader: Any, split: SplitName) -> int:
+        """Return how many processes decode images, judging by the first one."""
+        if len(loader) < BATCHES_PER_WORKER:
+            return 0
+        first = getattr(self.data, split).x[0]
+        return affordable_workers(
+            gpus=usable_gpus(self.device),
+            batches=len(loader),
+            batch_pixels=loader.batch_size * first.width * first.height,
+            batch_bytes=loader.batch_size * sum(tensor.nbytes for tensor in self._batch([first]).values()),
+        )
+
+    @override
+    def _held_out_batches(self) -> Iterable[Any]:
+        return self.make_loader("test", self.evaluation_rows, torch.Generator())
+
+    @override
     def _try_out(self) -> None:
         try:
             with gpu_errors("trying the base on the GPU"):
-                self._logits([Image.new("RGB", size) for size in ((64, 48), (48, 64))])
+                self._logits(self._batch([Image.new("RGB", size) for size in ((64, 48), (48, 64))]))
         except (ValueError, RuntimeError, AssertionError) as error:
             kind = f"{self._size} pixels" if self._size else "mixed sizes"
             remedy = "remove model.parameters.imageSize" if self._size else "choose another base"

@@ -7,6 +7,8 @@ all clients in a process.
 """
 
 import copy
+import gc
+import logging
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
@@ -18,7 +20,7 @@ import torch
 import transformers
 from typing_extensions import override
 
-from fedjob_client.errors import ClientError, SettingsError, one_line
+from fedjob_client.errors import ClientError, GpuOutOfMemoryError, SettingsError, one_line
 from fedjob_client.torch._stepper import TYPES, check_precision, in_precision
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
@@ -28,10 +30,13 @@ from fedjob_protocol.config import Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
 from fedjob_workloads._finetuning.trainers.lora import widen_trained_tensors, with_adapters
+from fedjob_workloads._finetuning.trainers.recomputation import start_recomputing
 
 SplitName = Literal["train", "test"]
 NO_REMOTE_CODE: Final = {"trust_remote_code": False, "local_files_only": True}
 """Arguments of every ``from_pretrained``."""
+
+_log = logging.getLogger(__name__)
 
 
 class PretrainedTrainer(TorchTrainer, ABC):
@@ -192,8 +197,18 @@ class PretrainedTrainer(TorchTrainer, ABC):
 
     @override
     def train(self, params: Params, config: TrainConfig) -> Update:
-        with without_nan_filling():
-            return super().train(params, config)
+        """Train. If the GPU's memory runs out, begin again with gradient checkpointing, which gives the same bits."""
+        try:
+            with without_nan_filling():
+                return super().train(params, config)
+        except GpuOutOfMemoryError as error:
+            if not start_recomputing(self.model):
+                remedy = "lower training.batchSize and raise gradientAccumulation, or use mixedPrecision or lora"
+                raise GpuOutOfMemoryError(f"{error}; {remedy}") from error
+        _log.warning("the GPU's memory has run out; training again with gradient checkpointing, which is slower")
+        gc.collect()  # the traceback has held the activations
+        torch.cuda.empty_cache()
+        return self.train(params, config)
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:

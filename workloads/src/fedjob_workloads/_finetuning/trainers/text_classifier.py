@@ -70,4 +70,4 @@ class TextClassifierTrainer(TextTrainer, Classifier):
 
     @override
     def _try_out(self) -> None:
-        self._logits(["a", "a b"])  # different lengths, so that padding is tried too
+        self._logits(self._batch(["a", "a b"]))  # different lengths, so that padding is tried too
