@@ -67,6 +67,10 @@ class Witness:
         """Return the values of ``CUDA_VISIBLE_DEVICES`` in the processes that have trained on the device."""
         return {file.name.split()[2] for file in self._folder.glob(f"* {DEVICE}:*")}
 
+    def all_processes(self) -> int:
+        """Return the number of processes that have trained anywhere."""
+        return len({file.name.split()[0] for file in self._folder.iterdir()})
+
     def processes(self) -> int:
         """Return the number of processes that have trained on the device."""
         return len({file.name.split()[0] for file in self._folder.glob(f"* {DEVICE}:*")})

@@ -15,6 +15,10 @@ class Dense(TorchTrainer):
         return nn.Sequential(nn.Flatten(), nn.Linear(64, 16), nn.Tanh(), nn.Linear(16, 10))
 
 
+class Split(Dense):
+    splits_batches = True
+
+
 class Attention(nn.Module):
     """Reads the rows of a digit as a sequence."""
 
