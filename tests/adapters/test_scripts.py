@@ -103,6 +103,17 @@ def test_a_job_equals_plain_fedavg_and_sends_tied_tensors_once(tmp_path, monkeyp
 
 
 @slow
+def test_a_script_that_meets_an_old_driver_says_so(start):
+    before = """from fedjob_client import _gpu
+from fedjob_client.torch import _device
+def old(*_):
+    raise _gpu.GpuUnavailableError("NVIDIA's driver supports CUDA 12.2")
+_device.ask_driver, torch.cuda.is_available = old, lambda: False"""
+    client = start(edited(SCRIPT, before=before), device="Auto")
+    assert (client.trainer.backend, client.trainer.device_problem) == ("cpu", "NVIDIA's driver supports CUDA 12.2")
+
+
+@slow
 def test_persistent_workers_and_personal_layers_survive_a_restart(start, tmp_path, monkeypatch):
     before = "workers = dict(num_workers=1, persistent_workers=True); model = torch.compile(model, backend='eager')"
     client = start(edited(SCRIPT, before=before), model={"name": "own", "exclude": ["4.*"]})

@@ -13,7 +13,7 @@ from torchvision.models import resnet18
 
 from fedjob_client.errors import (
     Cancelled,
-    GpuFailedError,
+    GpuAssertError,
     GpuOutOfMemoryError,
     GpuUnavailableError,
     SettingsError,
@@ -470,7 +470,7 @@ def test_a_model_is_pulled_as_a_pytorch_file(tmp_path):
     ("error", "expected"),
     [
         (torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 20.00 GiB"), GpuOutOfMemoryError),
-        (RuntimeError("CUDA error: device-side assert triggered"), GpuFailedError),
+        (RuntimeError("CUDA error: device-side assert triggered"), GpuAssertError),
     ],
 )
 def test_gpu_errors_are_classified(error, expected):

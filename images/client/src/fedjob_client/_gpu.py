@@ -14,7 +14,14 @@ from functools import cache
 from types import MappingProxyType
 from typing import Any, Final
 
-from fedjob_client.errors import GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError, SettingsError, one_line
+from fedjob_client.errors import (
+    GpuAssertError,
+    GpuFailedError,
+    GpuOutOfMemoryError,
+    GpuUnavailableError,
+    SettingsError,
+    one_line,
+)
 from fedjob_protocol._runtime.gpu_driver import LIBRARY as LIBRARY  # noqa: PLC0414 - released here
 from fedjob_protocol._runtime.gpu_driver import visible_gpus
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
@@ -22,6 +29,7 @@ from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
 _SUCCESS: Final = 0
 OUT_OF_MEMORY: Final = 2
 NO_DEVICE: Final = 100
+ASSERT: Final = 710
 UNKNOWN: Final = 999
 UNAVAILABLE: Final = MappingProxyType(
     {
@@ -70,13 +78,15 @@ def code_of(error: BaseException) -> int | None:
         return int(code)
     if type(error).__name__ == "OutOfMemoryError":  # of PyTorch; it has no code
         return OUT_OF_MEMORY
+    if "CUDA error: device-side assert triggered" in str(error):  # a RuntimeError in older versions of PyTorch
+        return ASSERT
     failure = _GPU_FAILURE.search(str(error))
     return None if failure is None else _CODE_BY_NAME.get(failure.group(), UNKNOWN)
 
 
 @contextmanager
 def named(doing: str) -> Iterator[None]:
-    """Convert errors of the driver to `GpuOutOfMemoryError`, `GpuFailedError` or `GpuUnavailableError`.
+    """Convert the driver's errors to ours: `GpuOutOfMemoryError`, `GpuUnavailableError` or a `GpuFailedError`.
 
     Args:
         doing: The operation, for the message, such as "copying the examples to the GPU".
@@ -93,7 +103,23 @@ def named(doing: str) -> Iterator[None]:
             raise GpuOutOfMemoryError(f"{doing}: the GPU has too little memory left") from error
         if code in UNAVAILABLE:
             raise GpuUnavailableError(f"{doing}: {UNAVAILABLE[code]} (CUDA error {code})") from error
+        if code == ASSERT or _lasting_code() == ASSERT:
+            raise GpuAssertError(
+                f"{doing}: device-side assert triggered (a TrainerError, no fault of the GPU), usually by a label or "
+                "an index that is out of range; CUDA reports it late, so run with device: CPU to find its line"
+            ) from error
         raise GpuFailedError(f"{doing}: {one_line(error)}; the client has to be restarted") from error
+
+
+def _lasting_code() -> int | None:
+    """Return the error that PyTorch's GPU is left with. After an assert, cuBLAS or cuDNN may be the first to fail."""
+    torch = sys.modules.get("torch")
+    try:
+        if torch is not None and torch.cuda.is_initialized():
+            torch.cuda.synchronize()
+    except RuntimeError as error:
+        return code_of(error)
+    return None
 
 
 SIMULATOR_VARIABLE: Final = "NUMBA_ENABLE_CUDASIM"

@@ -14,6 +14,7 @@ from typing import ClassVar, Final
 
 from typing_extensions import override
 
+from fedjob_client._full_volumes import with_full_volume
 from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._packages import OUR_PACKAGES
@@ -106,6 +107,10 @@ class GpuFailedError(ClientError):
     reason = Reason.GPU_FAILED
 
 
+class GpuAssertError(TrainerError, GpuFailedError):
+    """A kernel has refused the trainer's input. The GPU is sound, but this process cannot use it any more."""
+
+
 class SettingsError(ClientError):
     """The client's settings are invalid."""
 
@@ -156,7 +161,7 @@ def one_line(error: BaseException) -> str:
 
 def explained(error: BaseException) -> str:
     """Return an error in one line, with the file and line of the user code that raised it."""
-    text = str(error) if isinstance(error, ClientError) else one_line(error)
+    text = with_full_volume(str(error) if isinstance(error, ClientError) else one_line(error))
     raised = raised_by_user(error)
     frames = traceback.extract_tb(raised.__traceback__) if raised else []
     for frame in reversed(frames):

@@ -1,11 +1,14 @@
 """GPU driver queries, against a fake library that responds like a real one."""
 
+import sys
 from email.message import Message
+from types import SimpleNamespace
 from urllib.error import HTTPError
 
 import pytest
 
 from fedjob_client._gpu import LIBRARY, ask_driver, code_of, named
+from fedjob_client._tasks import trainer_thread
 from fedjob_client.errors import DataError, GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError
 from fedjob_protocol._codes.reasons import Reason
 
@@ -128,3 +131,31 @@ def test_other_errors_pass_through(error):
     with pytest.raises(type(error)), named("adding"):
         raise error
     assert code_of(ValueError("x")) is None
+
+
+ASSERTED = "CUDA error: device-side assert triggered"
+
+
+@pytest.mark.parametrize(
+    "first", [CudaAPIError(710), RuntimeError(ASSERTED), RuntimeError("CUDNN_STATUS_EXECUTION_FAILED")]
+)
+def test_an_assert_is_the_trainers_error_and_only_the_next_call_ends_the_process(monkeypatch, first):
+    def synchronize():
+        raise RuntimeError(ASSERTED)
+
+    def train():
+        with named("training"):
+            raise first
+
+    cuda = SimpleNamespace(is_initialized=lambda: "CUDNN" in str(first), synchronize=synchronize)
+    monkeypatch.setitem(sys.modules, "torch", SimpleNamespace(cuda=cuda))
+    monkeypatch.setattr(trainer_thread, "exit_now", sys.exit)
+    reasons = []
+    monkeypatch.setattr(trainer_thread, "leave_termination", lambda _, reason, _message: reasons.append(reason))
+    worker = trainer_thread.Worker()
+    failure = worker.guarded(train, "round 1")
+    assert failure.reason is Reason.TRAINER_ERROR
+    assert "a label or an index that is out of range" in failure.message
+    with pytest.raises(SystemExit):
+        worker.guarded(pytest.fail, "round 1")
+    assert reasons == [Reason.TRAINER_ERROR]

@@ -79,6 +79,7 @@ class Observed:
     """Facts that a client would see for itself if the script ran in its process."""
 
     is_on_gpu: bool
+    gpu_problem: str | None
     privacy_source: str | None
     nondeterminism: list[str]
     data_reads: frozenset[str]

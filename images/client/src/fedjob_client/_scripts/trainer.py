@@ -185,6 +185,8 @@ class ScriptTrainer(Stateful):
     @property
     def device_problem(self) -> str:
         """The reason, if `backend` is the CPU."""
+        if self.observed.gpu_problem:
+            return self.observed.gpu_problem
         if cuda_available():
             return "the script leaves its model on the CPU; move it to script.context().device"
         return "the script finds no GPU with a driver"

@@ -10,12 +10,14 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
+from fedjob_client._full_volumes import with_full_volume
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client.errors import (
     Cancelled,
     ClientError,
+    GpuAssertError,
     GpuFailedError,
     end_of_traceback,
     explained,
@@ -42,6 +44,7 @@ class Worker:
         self.hides_details = hides_details
         self._pool = ThreadPoolExecutor(1, thread_name_prefix="worker")
         self._waiting: set[asyncio.Future[Any]] = set()
+        self._failed_assert: GpuAssertError | None = None
 
     async def run(self, function: Callable[[], Result]) -> Result:
         """Return the result of a function.
@@ -70,13 +73,16 @@ class Worker:
 
     def guarded(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
         """Call a function. If it raises an exception, log it as a failure of the operation ``what``."""
+        if self._failed_assert:
+            _exit_without_gpu(self._failed_assert)
         try:
             return function()
+        except GpuAssertError as error:
+            self._failed_assert = error  # the job learns of it as of any exception, and the next call ends the process
+            return self._failure(error, what)
         except GpuFailedError as error:
-            # This process cannot use the GPU any more. A new one gets the same task again.
             _log.error("%s failed", what, exc_info=error)
-            leave_termination(os.environ, error.reason, str(error))  # tells the operator why the pod ends
-            exit_now(EXIT_FATAL)
+            _exit_without_gpu(error)
         except Cancelled as error:
             _log.info("%s: %s", what, error)
             return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
@@ -88,7 +94,8 @@ class Worker:
     def _failure(self, error: Exception, what: str) -> TrainerFailed:
         reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
         user_error = raised_by_user(error)  # None for our own errors, which need no traceback
-        _log.error("%s: %s", what, one_line(error) if user_error else error, exc_info=user_error)
+        text = one_line(error) if user_error else str(error)
+        _log.error("%s: %s", what, with_full_volume(text), exc_info=user_error)
         if self.hides_details:
             type_name = type(user_error or error).__name__
             return TrainerFailed(reason=reason, message=public_message(error) or type_name)
@@ -99,6 +106,12 @@ class Worker:
         """Refuse all waiting calls. A running function continues, which may take a long time."""
         for future in self._waiting:
             future.cancel()
+
+
+def _exit_without_gpu(error: GpuFailedError) -> NoReturn:
+    """End a process that cannot use its GPU any more. A new one gets the same task again."""
+    leave_termination(os.environ, error.reason, str(error))  # tells the operator why the pod ends
+    exit_now(EXIT_FATAL)
 
 
 def _contained(function: Callable[[], Result]) -> Result:

@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 from fedjob_client._gpu import named
 from fedjob_client._scripts.messages import Channel, Failure
 from fedjob_client._scripts.stacks import place_of, script_frames
-from fedjob_client.errors import ClientError, TrainerError, _MisuseError, one_line, public_message
+from fedjob_client.errors import ClientError, GpuAssertError, TrainerError, _MisuseError, one_line, public_message
 from fedjob_client.script._context import launch
 from fedjob_protocol._runtime.lifeline import EXIT_LIFELINE
 from fedjob_protocol._runtime.process import EXIT_FATAL
@@ -103,6 +103,8 @@ def _as_client_error(error: BaseException) -> ClientError:
     try:
         with named("running the script on the GPU"):
             raise error  # noqa: TRY301 - `named` converts the errors of the GPU's driver
+    except GpuAssertError as failed:  # only this process has lost its GPU, not the client's
+        return TrainerError(str(failed))
     except ClientError as ours:
         return ours
     except BaseException:  # noqa: BLE001 - the script's own

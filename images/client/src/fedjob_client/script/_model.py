@@ -36,6 +36,9 @@ class ScriptModel(Protocol):
     def device(self) -> str:
         """Return the name of its first GPU, or ``cpu``."""
 
+    def gpu_problem(self) -> str | None:
+        """Return why its library cannot use a GPU, if that is known."""
+
     def initial(self, saved: Params | None) -> Params:
         """Return the job's tensors from a saved model, or else as they were before the first round."""
 
@@ -72,6 +75,9 @@ class ArrayModel:
     def device(self) -> str:
         """Return ``cpu``."""
         return "cpu"
+
+    def gpu_problem(self) -> None:
+        """Return nothing, since arrays do not tell which library computes."""
 
     def initial(self, saved: Params | None) -> Params:
         """Return the initial model."""

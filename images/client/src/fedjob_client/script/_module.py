@@ -17,7 +17,7 @@ from fedjob_client._watched import WatchedConfig
 from fedjob_client.errors import ArchitectureError, TrainerError, _MisuseError
 from fedjob_client.script._carried import Carried
 from fedjob_client.script._model import Finish
-from fedjob_client.script._placement import fix_order_of_sums
+from fedjob_client.script._placement import fix_order_of_sums, gpu_problem
 from fedjob_client.script._watch.census import take_census
 from fedjob_client.script._watch.evaluations import EvaluationWatch
 from fedjob_client.script._watch.passes import PassWatch
@@ -127,6 +127,10 @@ class ModuleModel:
         """Return the name of the first GPU that has a parameter, or ``cpu``."""
         names = (str(item.device) for item in self._module.parameters())
         return next((name for name in names if name not in ("cpu", "meta")), "cpu")
+
+    def gpu_problem(self) -> str | None:
+        """Return why PyTorch cannot use a GPU, if that is known."""
+        return gpu_problem(self._launch.context.device) if self.device() == "cpu" else None
 
     def initial(self, saved: Params | None) -> Params:
         """Return the initial model."""

@@ -13,10 +13,25 @@ from fedjob_protocol.config import Device
 
 
 @cache
+def _choice(wanted: Device) -> tuple[Any, str | None]:
+    rank = os.environ.get("LOCAL_RANK")
+    return choose_device(wanted, lambda: None if rank is None else int(rank))
+
+
+def gpu_problem(wanted: Device) -> str | None:
+    """Return why this process cannot use a GPU, if that is known. It tries none that the script has left alone."""
+    has_asked = _choice.cache_info().currsize > 0
+    if wanted is not Device.AUTO or (torch.cuda.is_available() and not has_asked):
+        return None
+    _, problem = _choice(wanted)
+    return problem
+
+
+@cache
 def own_device(wanted: Device) -> Any:
     """Return this process's device, and let ``"cuda"`` mean it; raise `GpuUnavailableError`."""
     rank = os.environ.get("LOCAL_RANK")
-    device, _ = choose_device(wanted, lambda: None if rank is None else int(rank))
+    device, _ = _choice(wanted)
     if device.type != "cuda":
         return device
     if rank is not None:  # scripts and frameworks take this number for their GPU's

@@ -227,6 +227,7 @@ class _Session:
         order = self._client.column_order
         return Observed(
             is_on_gpu=self._model.device() != "cpu",
+            gpu_problem=self._model.gpu_problem(),
             privacy_source=privacy_source(),
             nondeterminism=_nondeterminism.causes(),
             data_reads=frozenset(reads_of(self._client.data)),
