@@ -32,7 +32,7 @@ from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
-from fedjob_protocol._runtime.gpus import trial_variables
+from fedjob_protocol._runtime.gpu_pool import trial_variables
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.system import UTF8_STREAMS
 from fedjob_protocol._runtime.user import user_variables

@@ -49,7 +49,8 @@ from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION, credential,
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import Forked, ForkServer, Invocation
-from fedjob_protocol._runtime.gpus import GpuPool, gpus_needed, gpus_variable, showing_only
+from fedjob_protocol._runtime.gpu_pool import GpuPool, gpus_needed, showing_only
+from fedjob_protocol._runtime.gpus import gpus_variable
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.process import LISTENING_VARIABLE, Announcement, loopback_for

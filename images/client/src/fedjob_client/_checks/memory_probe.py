@@ -20,7 +20,7 @@ from typing import Any, Final
 from fedjob_client._files.folders import trial_folder
 from fedjob_client.settings import Settings, prepare_environment
 from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need, NeedQuestion
-from fedjob_protocol._runtime.gpus import trial_variables
+from fedjob_protocol._runtime.gpu_pool import trial_variables
 from fedjob_protocol._runtime.process import log_to_stderr
 from fedjob_protocol.config import Device
 from fedjob_protocol.training import TrainingConfig

@@ -39,7 +39,8 @@ from fedjob_protocol._registry.workloads import modules_of_job, modules_of_part
 from fedjob_protocol._runtime.concurrency import cancel_all
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import CLIENT_MODULES, ForkServer, Invocation
-from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, GpuPool, gpus_needed, showing_only
+from fedjob_protocol._runtime.gpu_pool import GpuPool, gpus_needed, showing_only
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS

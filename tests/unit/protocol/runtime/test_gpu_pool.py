@@ -7,7 +7,7 @@ import pytest
 
 from fedjob_protocol._runtime import gpu_driver
 from fedjob_protocol._runtime.gpu_driver import visible_gpus
-from fedjob_protocol._runtime.gpus import GpuPool, trial_variables
+from fedjob_protocol._runtime.gpu_pool import GpuPool, trial_variables
 
 
 @pytest.fixture
