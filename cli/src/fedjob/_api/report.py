@@ -125,6 +125,11 @@ class Report:
         return Records(rows, details=None, notes=self._content.warnings)
 
     @property
+    def settings(self) -> dict[str, Any]:
+        """For a training: its data set, model, local training, strategy and clients."""
+        return dict(self._content.settings or {})
+
+    @property
     def importance(self) -> Records[dict[str, Any]]:
         """For boosted trees: a record for each column, highest gain first. `details` also has settings and curve."""
         trees = self._content.trees

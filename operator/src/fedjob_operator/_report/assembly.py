@@ -9,8 +9,9 @@ from fedjob_operator._report.characteristics import only_totals, table_one
 from fedjob_operator._report.coefficients import coefficients
 from fedjob_operator._report.columns import column_titles
 from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Variable
-from fedjob_operator._report.examples import example_tables, history
+from fedjob_operator._report.examples import example_tables
 from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.learning import history, training_history
 from fedjob_operator._report.local_baseline import local_baseline
 from fedjob_operator._report.methods.protection import omissions
 from fedjob_operator._report.methods.regression import caveats
@@ -19,6 +20,7 @@ from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.project import project_notes, project_sample, project_warnings
 from fedjob_operator._report.roc import auc_interval, curves
 from fedjob_operator._report.row_counts import row_counts, without_row_counts
+from fedjob_operator._report.settings import training_settings
 from fedjob_operator._report.suppression import min_cell
 from fedjob_operator._report.warnings import auc_warnings, patient_notes, round_warnings
 from fedjob_operator._report.workload import report_part_of
@@ -81,7 +83,9 @@ def report_of(results: JobResults) -> Report:
         project=project,
         privacy=privacy_document(results.job),
         omissions=tuple(omissions(results)) or None,
-        history=history(results, overall) if results.has_examples else None,
+        history=history(results, overall) if results.has_examples or results.is_training else None,
+        training_history=training_history(results) if results.is_training else None,
+        settings=training_settings(results) if results.is_training else None,
         local_baseline=local_baseline(results, metrics.sites),
         unit=results.unit,
     )

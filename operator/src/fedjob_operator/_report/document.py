@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from pydantic import Field
+from typing_extensions import override
 
 from fedjob_protocol._records.local_baseline import Confusions, Rocs
 from fedjob_protocol._schemas.study_result import HypothesisTest
@@ -418,7 +419,11 @@ class Report(Answer):
     titles: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
     """The labels or units that the files give their columns."""
     history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
-    """For images and texts: the rounded overall metrics of up to 50 rounds."""
+    """For a training: the rounded overall metrics of up to 50 rounds."""
+    training_history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
+    """For a training: the clients' rounded mean training loss in up to 50 rounds, unless privacy hides it."""
+    settings: dict[str, bool | int | float | str] | None = Field(default=None, exclude_if=is_absent)
+    """For a training: its data set, model, local training, strategy and clients, by their names in the manifest."""
     fine_tuning: FineTuning | None = Field(default=None, exclude_if=is_absent)
     """The pretrained model and its settings."""
     trees: Trees | None = Field(default=None, exclude_if=is_absent)
@@ -432,6 +437,15 @@ class Report(Answer):
     predictor: str = Field(default="", exclude=True)
     """The scale of the intercept, if it is not that of the outcome."""
     has_model: bool = Field(default=True, exclude=True)
+
+    @override
+    def __setstate__(self, state: dict[Any, Any]) -> None:
+        """Give a report that an earlier release has pickled the defaults of newer fields."""
+        fields = type(self).model_fields.items()
+        defaults = {
+            name: field.get_default(call_default_factory=True) for name, field in fields if not field.is_required()
+        }
+        super().__setstate__(state | {"__dict__": defaults | state["__dict__"]})
 
     @property
     def terms(self) -> list[Coefficient]:

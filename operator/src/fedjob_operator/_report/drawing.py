@@ -4,11 +4,12 @@ The markup is in the macros of ``templates/figures.svg``; this module chooses th
 whole SVG file without style sheets, which drawing programs read differently. Workloads use it for their figures, too.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from fedjob_operator._report.axes import axis_for, round_scale, scale_of
-from fedjob_operator._report.document import Coefficient, Report
+from fedjob_operator._report.document import Coefficient, Report, RoundMetrics
 from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_operator._report.templating import templates
 from fedjob_protocol.algorithms import Curve
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 
 Figure: TypeAlias = tuple[str, str]
 """The name of a figure, and its SVG."""
+MAX_CURVES: Final = 7
+"""The most metrics that are drawn by round."""
 
 
 def macros(report: Report, template: "Template | None" = None) -> Any:
@@ -52,13 +55,26 @@ def performance_figures(report: Report) -> Iterator[Figure]:
         draw = macros(report)
         yield "roc", draw.roc()
         yield "calibration", draw.calibration()
-    history = report.history or ()
-    for name in ("accuracy", "loss"):
-        points = [(entry.round, entry.metrics[name]) for entry in history if name in entry.metrics]
-        if len(points) > 1:
-            label = name.capitalize()
-            curve = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines={"All sites": points})
-            yield f"rounds-{name}", round_chart(report, curve)
+    if len(report.training_history or ()) > 1:
+        yield "rounds-training-loss", _by_round(report, "Training loss", "loss", report.training_history or ())
+    for metric, name in curve_names(report).items():
+        yield name, _by_round(report, METRIC_TITLES.get(metric, metric), metric, report.history or ())
+
+
+def curve_names(report: Report) -> dict[str, str]:
+    """Return the name of the figure of each metric that gets a curve. It names a file, so it has no text of a user."""
+    rounds = Counter(metric for entry in report.history or () for metric in entry.metrics)
+    known_first = dict.fromkeys([*METRIC_TITLES, *sorted(rounds)])
+    metrics = [metric for metric in known_first if rounds[metric] > 1][:MAX_CURVES]
+    return {
+        metric: f"rounds-{metric if metric in METRIC_TITLES else number}" for number, metric in enumerate(metrics, 1)
+    }
+
+
+def _by_round(report: Report, label: str, metric: str, history: Sequence[RoundMetrics]) -> str:
+    points = [(entry.round, entry.metrics[metric]) for entry in history if metric in entry.metrics]
+    curve = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines={"All sites": points})
+    return str(macros(report).small_curve(curve, round_scale(curve), scale_of(curve, coordinate=1)))
 
 
 def local_baseline_figures(report: Report) -> Iterator[Figure]:
@@ -75,7 +91,7 @@ def local_baseline_figures(report: Report) -> Iterator[Figure]:
             }
             curve = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines=lines)
             y_scale = scale_of(curve, coordinate=1)
-            yield f"alone-rounds-{number}", draw.alone_rounds(curve, round_scale(curve), y_scale)
+            yield f"alone-rounds-{number}", draw.small_curve(curve, round_scale(curve), y_scale)
         if site.roc:
             yield f"alone-roc-{number}", draw.alone_roc(site.roc)
 

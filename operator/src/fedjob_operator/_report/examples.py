@@ -1,16 +1,12 @@
 """Adapt the tables of a report to a job on images or texts, whichever trainer it has.
 
 The sites summarise such examples like a table whose only column is the class. So the report begins with the usual
-tables, and this module renames and shortens them. It also lists the metrics by round, which only these jobs show.
+tables, and this module renames and shortens them.
 """
 
-from collections.abc import Collection
-
 from fedjob_operator._api.examples import spelt_classes
-from fedjob_operator._report.document import RoundMetrics, Row, Variable
+from fedjob_operator._report.document import Row, Variable
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.performance import evenly_spaced, round_metrics
-from fedjob_operator._report.suppression import min_cell
 
 
 def example_tables(
@@ -40,14 +36,3 @@ def example_tables(
 
 def _renamed(row: Row, name: str) -> Row:
     return row.model_copy(update={"name": name})
-
-
-def history(results: JobResults, names: Collection[str]) -> tuple[RoundMetrics, ...]:
-    """Return the overall metrics by round; ``names`` are those that the report shows for the final model."""
-    min_count = min_cell(results.survey.sites)  # metrics of fewer examples are hidden
-    rounds = []
-    for record in results.records:
-        metrics = round_metrics(record, names, min_count)
-        if metrics:
-            rounds.append(RoundMetrics(round=record.round, metrics=metrics))
-    return evenly_spaced(rounds)

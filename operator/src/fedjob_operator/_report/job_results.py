@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Self
 
 from fedjob_operator._api.examples import examples_kind
-from fedjob_operator._api.resolve import client_privacy, evaluation_modes, traits
+from fedjob_operator._api.resolve import client_privacy, data_set_name, evaluation_modes, traits
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_name, needs_evaluator
@@ -170,6 +170,11 @@ class JobResults:
         return not traits(self.job.spec).trains and self.final.fit is None
 
     @property
+    def is_training(self) -> bool:
+        """True if the sites have trained the model in rounds."""
+        return traits(self.job.spec).trains and self.final.fit is None
+
+    @property
     def regression(self) -> ModelTraits | None:
         """The traits of a regression on tables whose coefficients all sites share.
 
@@ -207,7 +212,7 @@ class JobResults:
     def measured_on(self) -> str:
         """The data behind the metrics, in words."""
         if not self.survey.sites:
-            return "evaluation data"
+            return self._unsurveyed_data
         if not self.is_apparent:
             rows = f"held-out {self.unit}"
         elif any(self._held_out):
@@ -220,6 +225,21 @@ class JobResults:
         if shows_site_metrics:
             return f"evaluator's data (overall) and the sites' {rows}"
         return "evaluator's data"
+
+    @property
+    def _unsurveyed_data(self) -> str:
+        """The evaluated data of a job without a survey. Only a custom trainer knows whether it holds any out."""
+        spec = self.job.spec
+        has_evaluator = needs_evaluator(self.job)
+        overrides = [spec.evaluation.data] if has_evaluator else [group.data for group in spec.client_groups]
+        names = dict.fromkeys(filter(None, (data_set_name(spec, override) for override in overrides)))
+        kind = "held-out" if self.is_built_in else "evaluation"
+        owner = "evaluator's" if has_evaluator else "clients'"
+        examples = f"{owner} {kind} examples"
+        trainers = dict.fromkeys(group.trainer for group in spec.client_groups if group.trainer)
+        if trainers:
+            return f"{examples}, as chosen by {' and '.join(trainers)}"
+        return f"{examples} of {' and '.join(names)}" if names else examples
 
     @property
     def has_dependent_rows(self) -> bool:

@@ -39,15 +39,24 @@ def overall_figures(results: JobResults) -> tuple[dict[str, float], Mapping[str,
 
 def _would_reveal_table_one(sites: Sequence[SurveyedSite], evaluated: int) -> bool:
     """Return whether the classes of ``evaluated`` training rows give a count that Table 1 hides."""
-    classes = outcome_of(sites, is_evaluated=True).levels
-    has_hidden_total = any(row.overall.count is None for row in classes)
-    if has_hidden_total:
+    if _has_hidden_total(sites):
         return True
     # A reader who subtracts the evaluated rows from Table 1 gets the classes of the sites that sent no metrics.
     not_evaluated = sum(site.summary.rows for site in sites) - evaluated
     if not_evaluated == 0:
         return False
     return is_small(not_evaluated, min_cell(sites)) or bool(_sites_with_hidden_outcome(sites))
+
+
+def _has_hidden_total(sites: Sequence[SurveyedSite]) -> bool:
+    return any(row.overall.count is None for row in outcome_of(sites, is_evaluated=True).levels)
+
+
+def hides_outcomes(sites: Sequence[SurveyedSite]) -> tuple[bool, bool]:
+    """Return whether Table 1 hides the size of a class among the training rows of all sites, and of some site."""
+    if not sites:
+        return False, False
+    return _has_hidden_total(sites), bool(_sites_with_hidden_outcome(sites))
 
 
 def overall_metrics(

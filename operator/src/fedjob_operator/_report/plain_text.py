@@ -21,6 +21,8 @@ def as_plain_text(report: Report, further_notes: Sequence[str] = ()) -> str:
     lines += estimate_lines(report)
     lines += result_lines(report.results or ())
     lines += [f"{name}: {value:.4g}" for name, value in report.metrics.overall.items()]
+    if report.settings:
+        lines.append(f"settings: {'; '.join(f'{name} {value}' for name, value in report.settings.items())}")
     caveats = [caveat for caveat in report.caveats if CRUDE_LEGEND not in caveat]  # this text has no crude estimates
     lines += [f"note: {note}" for note in (*caveats, *report.notes, *further_notes)]
     lines += [f"warning: {warning}" for warning in report.warnings]

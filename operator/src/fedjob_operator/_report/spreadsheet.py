@@ -94,6 +94,9 @@ def _row(row: Row, section: str, name: str, level: str = "") -> Iterator[Line]:
 def _history(report: Report) -> Iterator[Line]:
     for entry in report.history or ():
         yield from measure_lines(entry.metrics, "history", str(entry.round))
+    for entry in report.training_history or ():
+        yield from measure_lines(entry.metrics, "trainingHistory", str(entry.round))
+    yield from measure_lines(report.settings or {}, "settings", report.job)
 
 
 def _local_baseline(report: Report) -> Iterator[Line]:

@@ -9,6 +9,7 @@ from itertools import count
 from typing import Final
 
 from fedjob_operator._report.document import Metrics, Report, Row
+from fedjob_operator._report.drawing import curve_names
 from fedjob_operator._report.figures import figures
 from fedjob_operator._report.numerals import METRIC_TITLES, number_text
 from fedjob_operator._report.workload import author_of
@@ -32,6 +33,7 @@ def as_html(report: Report) -> str:
         span=_range_of_sites,
         data_url=_data_url,
         figures=figures(report),
+        curve_names=curve_names(report),
         metric_titles=METRIC_TITLES,
         metrics=_metric_columns(report.metrics),
     )

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from fedjob_protocol.wire import MAX_METRICS
 
@@ -29,3 +29,11 @@ def foremost(names: Iterable[str], first: str | None = None) -> list[str]:
 def is_loss(name: str) -> bool:
     """Return whether a metric is a loss, such as ``loss`` or ``eval_loss``."""
     return re.search(r"(^|[^a-z])loss$", name.lower()) is not None
+
+
+def training_loss(metrics: Mapping[str, object]) -> float | None:
+    """Return the loss on the training examples among the metrics of a training, if it has a usual name."""
+    for name in ("loss", "train_loss", "train/loss", "training_loss"):
+        if isinstance(value := metrics.get(name), int | float):
+            return float(value)
+    return None

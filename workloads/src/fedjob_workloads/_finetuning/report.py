@@ -1,7 +1,7 @@
 """Add the base and the training settings of a fine-tuned model to its report.
 
 The *base* is the pretrained model that the job starts from. The tables of classes and the metrics by round are in the
-common report, since custom trainers on images or texts have them too. The operator and the command line load `REPORT`.
+common report, since other trainings have them too. The operator and the command line load `REPORT`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -19,6 +19,7 @@ from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.methods.training import training
+from fedjob_operator._report.settings import flattened
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
 from fedjob_protocol._registry.builtin import PretrainedParameters
@@ -63,7 +64,10 @@ class FineTuningReport(WorkloadReport):
     def csv_lines(self, report: Report) -> Mapping[CsvSection, Iterable[Line]]:
         assert report.fine_tuning is not None
         base = field_lines(report.fine_tuning, "fineTuning", report.job)
-        settings = measure_lines(report.fine_tuning.settings, "settings", report.job)
+        own = {
+            name: value for name, value in report.fine_tuning.settings.items() if name not in (report.settings or {})
+        }
+        settings = measure_lines(own, "settings", report.job)
         return {"history": [*base, *settings]}
 
 
@@ -81,24 +85,7 @@ def _settings(spec: FederatedJobSpec, parameters: PretrainedParameters) -> dict[
     of_training = spec.training.model_dump(mode="json", by_alias=True, exclude_none=True)
     settings |= {name: value for name, value in of_training.items() if value}
     settings |= {"strategy": dump(spec.strategy), "seed": spec.seed}
-    return dict(_flattened(settings))
-
-
-def _flattened(fields: Mapping[str, Any], parents: tuple[str, ...] = ()) -> Iterator[tuple[str, Any]]:
-    """Yield nested settings by dotted names, without the words "name" and "parameters".
-
-    ``optimizer: {name: AdamW, parameters: {beta1: 0.9}}`` gives ``optimizer`` and ``optimizer.beta1``.
-    """
-    for name, value in fields.items():
-        implied_name = "parameters" if isinstance(value, Mapping) else "name"
-        is_implied = bool(parents) and name == implied_name
-        path = parents if is_implied else (*parents, name)
-        if isinstance(value, Mapping):
-            yield from _flattened(value, path)
-        elif isinstance(value, list):
-            yield ".".join(path), ", ".join(map(str, value))
-        elif value is not None:
-            yield ".".join(path), value
+    return dict(flattened(settings))
 
 
 def _base_sentences(tuning: FineTuning, parameters: PretrainedParameters, *, has_classes: bool) -> Iterator[str]:

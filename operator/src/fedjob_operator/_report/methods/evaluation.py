@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.performance import overall_figures
 from fedjob_operator._report.roc import auc_interval
+from fedjob_operator._report.suppression import is_small, min_cell
 from fedjob_protocol._messages.group_data import united_parameters
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.config import DataOverride
@@ -34,9 +35,10 @@ def evaluation(
     if not results.final.metrics:
         yield "The final model was not evaluated."
         return
-    yield f"The final model was evaluated on the {results.measured_on}."
-    uses_held_out_rows = "held-out" in results.measured_on
-    uses_training_rows = "training" in results.measured_on
+    has_sites = bool(results.survey.sites)
+    yield f"The final model was evaluated on the {results.measured_on}{'' if has_sites else _size(results)}."
+    uses_held_out_rows = has_sites and "held-out" in results.measured_on
+    uses_training_rows = has_sites and "training" in results.measured_on
     if uses_held_out_rows:
         yield from _choice_of_held_out(results)
     if uses_training_rows:
@@ -49,6 +51,13 @@ def evaluation(
     if results.is_built_in:  # the metrics of a custom trainer may mean anything
         yield from definitions
         yield from _common_definitions(results, metrics, is_binary=is_binary)
+
+
+def _size(results: JobResults) -> str:
+    """Return the number of evaluated examples in brackets, for a report that has no table of its rows."""
+    count = results.final.evaluation_examples
+    is_shown = count and not results.is_private and not is_small(count, min_cell(()))
+    return f" (n = {count:,})" if is_shown else ""
 
 
 def _choice_of_held_out(results: JobResults) -> Iterator[str]:

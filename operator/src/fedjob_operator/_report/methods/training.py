@@ -27,7 +27,6 @@ def training(results: JobResults) -> Iterator[str]:
         yield _trained(results)
     else:
         yield _fitted(results, fit)
-    # The arguments are left out: they may name a site's files, and all sites get the report.
     if scripts := sorted({command.script for command in scripts_of(results.job.spec).values()}):
         yield f"Local training used {' and '.join(f'the script {name}' for name in scripts)}."
     if results.job.spec.model.init_from:
