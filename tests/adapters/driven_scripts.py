@@ -8,6 +8,8 @@ import pytest
 
 from fedjob_client import _library_seeds
 from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
+from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
+from fedjob_client._step_meter import StepMeter
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol.config import DataConfig, Device, ModelConfig
@@ -28,6 +30,8 @@ class OneClientJob:
         self.kept = {0: {}}
         self.results = {}
         self.evaluations = {}
+        self.meters = {}
+        """The last figures of progress in each round."""
 
     def run(self, script, steps):
         """Start the script, and go through steps such as ``"t1 e1"``: train round 1, and evaluate its model."""
@@ -40,10 +44,13 @@ class OneClientJob:
             data=DataConfig(name="own"),
             device=Device.CPU,
         )
-        launch = Launch(context=client, clients=2, folders=(), client_pid=os.getppid())
+        self._step_pipe, writer = open_step_pipe()
+        launch = Launch(context=client, clients=2, folders=(), client_pid=os.getppid(), step_pipe=writer)
         link = _Link(self._requests(steps.split()))
         job_rounds = _session.job_rounds
         with pytest.MonkeyPatch.context() as patch, ExitStack() as stack, suppress(Killed):
+            stack.callback(os.close, self._step_pipe)
+            stack.callback(os.close, writer)
             gc.freeze()  # each step searches all objects, most of which belong to imported modules
             stack.callback(gc.unfreeze)
             # A loop that an error has left in a round still has hooks on all optimizers.
@@ -69,6 +76,8 @@ class OneClientJob:
             result = yield self._request(number, number - 1, {"round": number, "seed": 100 * number, **self.training})
             self.results[number] = result
             self.kept[number] = result.kept
+            self.meters[number] = StepMeter()
+            read_steps(self._step_pipe, self.meters[number])
             start = self.models[number - 1]
             self.models[number] = {
                 name: start[name] + self.share * change for name, change in result.change.delta.items()

@@ -25,6 +25,7 @@ from fedjob_operator._core.state.observed import (
     PodLog,
     PodPhase,
     PodView,
+    ProgressSeen,
     ReplicaSeen,
     Reply,
     SharedReport,
@@ -147,6 +148,8 @@ class Observations:
                 self.update(infos={**self._seen.infos, action.pod.incarnation: answer})
             case Call(), RoundView():
                 self._learn_round(action.pod.incarnation, answer)
+            case actions.ReadProgress(), StepView():
+                self._learn_progress(action, answer)
             case actions.StartTask(), TaskView():
                 self.update(accepted={**self._seen.accepted, action.pod.index: action.key})
             case _:
@@ -154,6 +157,9 @@ class Observations:
 
     def fail(self, action: Action, *, code: str | None, message: str, now: datetime) -> None:
         """Record a failed action; of several failures in a row, the first one sets the time."""
+        if isinstance(action, actions.ReadProgress):  # it only informs, so its failure must not affect the job
+            self._learn_progress(action, None)
+            return
         before = self._seen.failures.get(action.key)
         failure = CallFailure(
             code=code,
@@ -251,6 +257,11 @@ class Observations:
             fields = ("backend", "device_problem", "idle_gpus", "is_backend_unknown")
             info = first.model_copy(update={name: getattr(answer, name) for name in fields})
             self.update(infos={**self._seen.infos, incarnation: info}, rechecked=self._seen.rechecked | {incarnation})
+
+    def _learn_progress(self, action: actions.ReadProgress, view: StepView | None) -> None:
+        """Keep a pod's answer, and drop those of earlier readings."""
+        current = {key: seen for key, seen in self._seen.progress.items() if seen.due >= action.due}
+        self.update(progress=current | {action.pod.incarnation: ProgressSeen(due=action.due, view=view)})
 
     def _learn_replaced(self, clients: list[ClientReplacements]) -> None:
         requested = {entry.client: entry.generation for entry in clients}

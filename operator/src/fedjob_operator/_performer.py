@@ -158,6 +158,8 @@ class Performer:
         match action, answer:
             case actions.StartTask(), _:  # an accepted task changes nothing until the round ends
                 return False
+            case actions.ReadProgress(), _:  # the status takes all answers at once
+                return not self._is_running(actions.ReadProgress)
             case actions.CountExamples(request=request), Counts(clients=counts) if request.is_ahead:
                 is_complete = len(request.clients) < MAX_ASKED and counts.keys() >= set(request.clients)
                 # Counts for later rounds can wait, unless the host has to be asked for more.

@@ -92,6 +92,14 @@ class SimulatedClient:
         self._follow(following)
         reply(StepView(round=number, state=following[0].state, term=goal.term, attempt=goal.attempt))
 
+    def read_task(self, number: int, reply: Reply) -> None:
+        """``GET /v1/rounds/{r}``, with figures that differ in each answer."""
+        if self._task is None or self._task.round != number:
+            reply(Refusal(ErrorCode.NOT_FOUND, "no such task"))
+            return
+        step = math.ceil(self._simulation.seconds * 100)
+        reply(StepView(round=number, state=self._task.state, client=self._index, step=step, loss=1 / step))
+
     def _follow(self, following: Next) -> None:
         self._task, pause = following
         task = self._task

@@ -220,5 +220,7 @@ def _serve(program: Any, action: Action, reply: Reply) -> None:
             program.report_failure(action.round, action.client, action.report, reply)
         case actions.RecordEvaluation():
             program.record_evaluation(action.round, action.evaluation, reply)
+        case actions.ReadProgress():
+            program.read_task(action.round, reply)
         case actions.StartTask() | actions.AskClients():
             program.post(action.task, reply)

@@ -7,6 +7,7 @@ from fedjob._cli.output import answer
 from fedjob._cluster.client import Cluster
 from fedjob._results.description import describe_source, facts, read_timeline
 from fedjob._results.source import source_of
+from fedjob_operator._api.types import Phase
 from fedjob_operator._report.privacy import privacy_document
 
 MAX_SHOWN: Final = 30
@@ -22,9 +23,13 @@ def describe(target: str, cluster: Cluster | None) -> None:
     rows = [{"at": moment.at.isoformat(), "text": moment.text, "warning": moment.is_warning} for moment in moments]
     privacy = {"privacy": document} if (document := privacy_document(job)) else {}
     federation = {"federation": job.status.federation} if job.status.federation else {}
+    current = job.status.current_round if description.state == Phase.RUNNING else None
+    progress = {"progress": current.progress} if current and current.progress else {}
     lines = [f"{name + ':':<10}{value}" for name, value in facts(job, description) if value]
     lines.append("\ntimeline (UTC)")
     for moment in moments[-MAX_SHOWN:]:
         prefix = "warning: " if moment.is_warning else ""
         lines.append(f"{moment.at:%m-%d %H:%M:%S}  {prefix}{moment.text}")
-    answer({"job": job.metadata.name, **asdict(description), **privacy, **federation, "timeline": rows}, *lines)
+    answer(
+        {"job": job.metadata.name, **asdict(description), **privacy, **federation, **progress, "timeline": rows}, *lines
+    )

@@ -15,6 +15,7 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
 from fedjob._results.description import description, hosts, timeline, with_evidence
 from fedjob._results.models import choose_round
+from fedjob._results.progress import position_text
 from fedjob._results.report import read_report
 from fedjob._results.source import Source
 from fedjob._results.weights import counts_examples
@@ -22,6 +23,7 @@ from fedjob_operator._api.resolve import client_privacy, planned_rounds
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, client_name
+from fedjob_operator._report.learning import counted_updates, weighted_mean
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from fedjob_operator._report.webpage import as_html
 from fedjob_protocol._runtime.process import utc_now
@@ -31,7 +33,7 @@ Row = dict[str, Any]
 MAX_NAMED: Final = 20
 """Maximum number of clients that a row names."""
 MAX_MOMENTS: Final = 100
-"""Maximum number of entries in the timeline."""
+"""Maximum number of incidents."""
 MAX_ROWS: Final = 100
 """Maximum number of clients in the table."""
 MAX_FAILURES: Final = 10
@@ -73,7 +75,8 @@ class JobPage:
                 failures = source.failures(job)
             except FedjobError as error:
                 problem = error.message
-            events = source.events(job)
+            # Rounds and the failures of clients have their own sections.
+            incidents = [moment for moment in timeline(job, (), source.events(job)) if moment.is_warning]
             status = job.status
             clients = client_rows(job, self._rounds.clients, failures)
             described = description(
@@ -101,10 +104,8 @@ class JobPage:
                 "more": problem is None and has_unread_rounds,
                 "problem": problem,
                 "failures": [failure.model_dump(mode="json") for failure in failures[-MAX_FAILURES:]],
-                "timeline": [
-                    {"at": item.at.timestamp(), "text": item.text, "warning": item.is_warning}
-                    for item in timeline(job, failures, events)[-MAX_MOMENTS:]
-                ],
+                "incidents": [{"at": item.at.timestamp(), "text": item.text} for item in incidents[-MAX_MOMENTS:]],
+                "progress": progress_rows(job) if is_running else None,
                 "settings": dict(fields_of(dump(job)["spec"])),
                 "models": {
                     name: model.round for name, model in (("best", status.best), ("newest", status.model)) if model
@@ -212,6 +213,24 @@ def client_rows(job: FederatedJob, known: Mapping[int, Row], failures: Iterable[
     return rows
 
 
+def progress_rows(job: FederatedJob) -> Row | None:
+    """Return the figures of the clients that train in a long round, and their time."""
+    current = job.status.current_round
+    if current is None or current.progress is None or not current.progress.clients:
+        return None
+    rows = [
+        {"name": client_name(job, row.client), "position": position_text(row), **row.model_dump()}
+        for row in current.progress.clients
+    ]
+    pending = len(current.selected) - current.reported
+    return {
+        "round": current.number,
+        "at": current.progress.observed_at.timestamp(),
+        "pending": pending,
+        "clients": rows,
+    }
+
+
 def population(job: FederatedJob, known: Mapping[int, Row]) -> dict[str, int]:
     """Count all clients, those that have sent an update, and the lost ones."""
     return {
@@ -235,18 +254,17 @@ def _row(record: RoundRecord, *, has_examples: bool) -> Row:
         "judged": [f"{item.client} {item.verdict}" for item in record.judgements[:MAX_NAMED]],
         "bytes": sum(item.bytes for item in record.contributors),
         "metrics": record.metrics or {},
-        "range": _ranges(record),
+        "range": {name: (spread.lowest, spread.highest) for name, spread in record.spread.items()},
+        "training": _training_metrics(record),
         "best": record.best,
         "epsilon": epsilon_text(record.spending.epsilon) if record.spending else None,
     }
 
 
-def _ranges(record: RoundRecord) -> dict[str, tuple[float, float]]:
-    """Return the lowest and highest value of each metric among the clients: held out, or else in training."""
-    if record.spread:  # the clients have evaluated on their held-out data
-        return {name: (spread.lowest, spread.highest) for name, spread in record.spread.items()}
-    values: dict[str, list[float]] = {}
-    for item in record.contributors:
-        for name, value in item.metrics.items():
-            values.setdefault(name, []).append(value)
-    return {name: (min(of_clients), max(of_clients)) for name, of_clients in values.items()}
+def _training_metrics(record: RoundRecord) -> dict[str, tuple[float, float, float]]:
+    """Return the mean, the lowest and the highest value among the clients of each metric in training."""
+    told: dict[str, list[tuple[float, int]]] = {}
+    for update in counted_updates(record):
+        for name, value in update.metrics.items():
+            told.setdefault(name, []).append((value, update.examples))
+    return {name: (weighted_mean(pairs), min(pairs)[0], max(pairs)[0]) for name, pairs in told.items()}

@@ -49,25 +49,37 @@ function withCommands(target, text) {
 
 // Curves
 
+/** Return about `count` multiples of 1, 2 or 5 times a power of ten that enclose a range. */
+function ticks(low, high, count, least = 0) {
+  if (!Number.isFinite(2 * (high - low)) || Math.max(-low, high) > 1e300) return [0, 1];  // such values have no picture
+  const rough = Math.max(((high - low) || Math.abs(high) || 1) / count, Math.abs(high) * 1e-4, least, 1e-300);
+  const power = 10 ** Math.floor(Math.log10(rough));
+  const step = power * [1, 2, 5, 10, 20].find((factor) => factor * power >= rough);
+  let [first, last] = [Math.floor(low / step + 1e-9), Math.ceil(high / step - 1e-9)];
+  if (first >= last) [first, last] = [first - 1, first + 1];
+  return Array.from({ length: last - first + 1 }, (_, index) => Number(((first + index) * step).toPrecision(12)));
+}
+
 function chart(metric, lines) {
-  const [width, height, left, bottom, top] = [480, 220, 58, 20, 8];
+  const [width, height, left, right, bottom, top] = [480, 220, 58, 16, 34, 8];
   const points = lines.flatMap((line) => line.points);
   const values = [...points.map((point) => point[1]), ...lines.flatMap((line) => line.band.flatMap((part) => part.slice(1)))];
-  let [low, high] = values.reduce(([least, most], value) => [Math.min(least, value), Math.max(most, value)], [Infinity, -Infinity]);
-  if (low === high) [low, high] = [low - 0.5, high + 0.5];
-  if (!Number.isFinite(high - low)) [low, high] = [0, 1];  // such values have no picture
-  const last = Math.max(1, ...points.map((point) => point[0]), ...lines.flatMap((line) => line.band.map((part) => part[0])));
-  const x = (round) => left + (round / last) * (width - left - 8);
+  const levels = ticks(Math.min(...values), Math.max(...values), 5);
+  const [low, high] = [levels[0], levels.at(-1)];
+  const last = Math.max(1, ...points.map((point) => point[0]));
+  const x = (round) => left + (round / last) * (width - left - right);
   const y = (value) => height - bottom - ((value - low) / (high - low)) * (height - bottom - top);
   const newest = lines.map((line) => (line.points.length ? number(line.points.at(-1)[1]) : "–")).join("  ");
   const image = drawn("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": `${metric} by round, now ${newest}` });
-  for (const part of [0, 0.5, 1]) {
-    const value = low + part * (high - low);
-    image.append(drawn("line", { class: "grid", x1: left, x2: width - 8, y1: y(value), y2: y(value) }));
-    image.append(drawn("text", { x: left - 6, y: y(value) + 4, "text-anchor": "end" }, number(value)));
+  for (const value of levels) {
+    image.append(drawn("line", { class: "grid", x1: left, x2: width - right, y1: y(value), y2: y(value) }));
+    const isLong = String(value).length > 8;
+    image.append(drawn("text", { x: left - 6, y: y(value) + 4, "text-anchor": "end" }, isLong ? value.toExponential() : value));
   }
-  image.append(drawn("text", { x: left, y: height - 4 }, "0"));
-  image.append(drawn("text", { x: width - 8, y: height - 4, "text-anchor": "end" }, `round ${last}`));
+  for (const round of ticks(0, last, 6, 1).filter((tick) => tick <= last)) {
+    image.append(drawn("text", { x: x(round), y: height - bottom + 15, "text-anchor": "middle" }, round));
+  }
+  image.append(drawn("text", { x: x(last / 2), y: height - 3, "text-anchor": "middle" }, "round"));
   for (const line of lines) {
     if (line.band.length > 1) {
       const upper = line.band.map(([round, , most]) => `${x(round)},${y(most)}`);
@@ -93,23 +105,35 @@ const thinned = (values) => {
   return values.filter((_, index) => index % step === 0 || index === values.length - 1);
 };
 
+const own = (values, name) => (Object.hasOwn(values, name) ? values[name] : undefined);
+
+/** Return the curves by title. Each reads a round's value, with the lowest and highest client's if they are known. */
+function curves(rows) {
+  const objective = jobs[chosen].data.objective?.metric;
+  const names = (part) => [...new Set(rows.flatMap((row) => Object.keys(row[part])))];
+  const evaluated = (name) => [name, (row) => [own(row.metrics, name), ...(own(row.range, name) ?? [])]];
+  const trained = (name) => [`training ${name.replace(/^train(ing)?[_/]/, "")}`, (row) => own(row.training, name) ?? []];
+  const inTraining = names("training");
+  return new Map([
+    ...names("metrics").filter((name) => name === objective).map(evaluated),
+    ...inTraining.filter((name) => /^(train(ing)?[_/])?loss$/.test(name)).map(trained),
+    ...names("metrics").map(evaluated),
+    ...inTraining.map(trained),
+  ]);
+}
+
 function charts() {
   const shown = jobs.map((job, index) => ({ ...job, color: COLORS[index % COLORS.length] })).filter((job) => job.isShown);
-  const objective = jobs[chosen].data.objective;
-  const known = new Set(objective ? [objective.metric] : []);
-  for (const job of shown) {
-    for (const row of job.rounds) for (const metric of [...Object.keys(row.metrics), ...Object.keys(row.range)]) known.add(metric);
-  }
-  const made = [...known].slice(0, MOST_CHARTS).map((metric) => {
-    const lines = shown.map((job) => ({
-      color: job.color,
-      points: thinned(job.rounds.filter((row) => Object.hasOwn(row.metrics, metric)).map((row) => [row.round, row.metrics[metric]])),
-      band: shown.length > 1 ? [] : thinned(job.rounds.filter((row) => Object.hasOwn(row.range, metric)).map((row) => [row.round, ...row.range[metric]])),
-    }));
-    return lines.some((line) => line.points.length || line.band.length) ? chart(metric, lines) : null;
+  const made = [...curves(shown.flatMap((job) => job.rounds))].slice(0, MOST_CHARTS).map(([title, read]) => {
+    const lines = shown.map((job) => {
+      const found = thinned(job.rounds.map((row) => [row.round, ...read(row)]).filter(([, value]) => value !== undefined));
+      const band = shown.length > 1 ? [] : found.filter((point) => point.length > 2).map(([round, , least, most]) => [round, least, most]);
+      return { color: job.color, points: found, band };
+    });
+    return chart(title, lines);
   });
-  $("charts").replaceChildren(...made.filter(Boolean));
-  $("legend").hidden = shown.length !== 1 || !shown[0].rounds.some((row) => Object.keys(row.range).length);
+  $("charts").replaceChildren(...made);
+  $("legend").hidden = !made.length;
 }
 
 // The chosen job
@@ -128,6 +152,7 @@ function show() {
   $("progress").max = data.total ?? 1;
   $("progress").value = data.committed;
   facts(data);
+  steps(data.progress);
   charts();
   clients(data);
   failures(data.failures);
@@ -138,9 +163,10 @@ function show() {
     Object.entries(row.metrics).map(([name, value]) => `${name} ${number(value)}`).join(", "),
     element("td", [row.missing.length ? `no update from ${row.missing.join(", ")}` : "", row.refused ? `${row.refused} refused` : "", ...row.judged].filter(Boolean).join("; "), { class: "text" }),
   ]));
-  $("timeline").replaceChildren(...data.timeline.toReversed().map((moment) => {
+  $("disrupted").hidden = !data.incidents.length;
+  $("incidents").replaceChildren(...data.incidents.toReversed().map((moment) => {
     const line = element("li");
-    line.append(element("time", clock(moment.at)), element("span", moment.text, moment.warning ? { class: "bad" } : {}));
+    line.append(element("time", clock(moment.at)), element("span", moment.text, { class: "bad" }));
     return line;
   }));
   table($("settings"), ["field", "value"], Object.entries(data.settings).map(([name, value]) => [name, element("td", JSON.stringify(value), { class: "text" })]));
@@ -165,6 +191,21 @@ function facts(data) {
     listed.push(pair);
   }
   $("facts").replaceChildren(...listed);
+}
+
+/** Show the clients that train in a long round. */
+function steps(progress) {
+  $("working").hidden = !progress;
+  if (!progress) return;
+  const share = progress.pending > progress.clients.length ? `, for ${progress.clients.length} of the ${progress.pending} clients that have not reported` : "";
+  $("working-title").textContent = `Round ${progress.round}`;
+  $("observed").textContent = `As of ${clock(progress.at)}${share}.`;
+  table($("steps"), ["client", "state", "device", "progress", "loss"], progress.clients.map((client) => {
+    const position = element("td", client.position || "–");
+    const [value, max] = client.step ? [client.step, client.steps] : [client.epoch, client.epochs];
+    if (max) position.prepend(element("progress", undefined, { value, max, "aria-hidden": "true" }));
+    return [client.name, client.state.toLowerCase(), client.device?.toUpperCase() ?? "–", position, number(client.loss)];
+  }));
 }
 
 function clients(data) {
@@ -210,8 +251,8 @@ function choices() {
     const dot = drawn("svg", { viewBox: "0 0 10 10", width: 12, height: 12, "aria-hidden": "true" });
     dot.append(drawn("circle", { cx: 5, cy: 5, r: 5, fill: COLORS[index % COLORS.length] }));
     const set = differing().map((name) => [name.split(".").at(-1), JSON.stringify(job.data.settings[name])]);
-    const own = set.filter(([, value]) => value && value !== "{}").slice(0, 3).map((pair) => pair.join(" "));
-    label.append(box, dot, document.createTextNode([job.data.target, ...own].join(", ")));
+    const differences = set.filter(([, value]) => value && value !== "{}").slice(0, 3).map((pair) => pair.join(" "));
+    label.append(box, dot, document.createTextNode([job.data.target, ...differences].join(", ")));
     return [label];
   }));
 }

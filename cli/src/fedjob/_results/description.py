@@ -22,7 +22,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.disruptions import with_disruptions
 from fedjob._results.models import best_round
-from fedjob._results.progress import client_list, rounded, seconds_left, slow_round
+from fedjob._results.progress import client_list, rounded, seconds_left, slow_round, training_lines
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob._results.spelling import with_spelt_levels
@@ -403,6 +403,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
         ("helped", baseline_line(job)),
         ("privacy", privacy_line(job)),
         ("clients", f"{summary.clients} ready{lost}" if _needs_clients(job) and described.reason else ""),
+        *(("training", line) for line in training_lines(job) if described.state == Phase.RUNNING),
         *(("sites", line) for line in _verdicts(job)),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),

@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import Final
 
 from fedjob_operator._api.resolve import planned_rounds
-from fedjob_operator._api.status import FederatedJobStatus, RecentRound, training_end
+from fedjob_operator._api.status import ClientProgress, FederatedJobStatus, RecentRound, training_end
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_title, member_name, own_name
@@ -212,6 +212,33 @@ def slow_round(status: FederatedJobStatus, now: datetime) -> str | None:
     compared = "" if usual is None else f", where the last rounds took {usual:.3g} s"
     deadline = f"; its deadline is {current.deadline:%H:%M:%S} UTC" if current.deadline else ""
     return f"{spent:.0f} s so far{compared}{deadline}"
+
+
+def training_lines(job: FederatedJob) -> list[str]:
+    """Return a line for each client that trains in a long round, and one with the time of these figures."""
+    current = job.status.current_round
+    if current is None or current.progress is None or not current.progress.clients:
+        return []
+    rows = current.progress.clients
+    lines = [f"{client_title(job, row.client)}: {_client_figures(row)}" for row in rows]
+    pending = len(current.selected) - current.reported
+    share = f", for {len(rows)} of the {pending} clients that have not reported" if pending > len(rows) else ""
+    return [*lines, f"as of {current.progress.observed_at:%H:%M:%S} UTC{share}"]
+
+
+def _client_figures(row: ClientProgress) -> str:
+    device = f" on the {row.device.upper()}" if row.device else ""
+    loss = "" if row.loss is None else f"loss {rounded(row.loss)}"
+    return ", ".join(filter(None, (f"{row.state.lower()}{device}", position_text(row), loss)))
+
+
+def position_text(row: ClientProgress) -> str:
+    """Say how far a client has come, such as ``step 120 of 400``; by epochs if it tells no steps."""
+    if row.step:
+        return f"step {row.step} of {row.steps}" if row.steps else f"step {row.step}"
+    if row.epoch:
+        return f"after epoch {row.epoch} of {row.epochs}" if row.epochs else f"after epoch {row.epoch}"
+    return ""
 
 
 def seconds_left(job: FederatedJob) -> float | None:

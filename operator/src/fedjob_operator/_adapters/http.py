@@ -195,6 +195,8 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
             return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
         case actions.StartTask() | actions.AskClients():
             return _step_request(action)
+        case actions.ReadProgress():
+            return _HttpCall("GET", routes.ROUND_PATH.format(round_number=action.round), StepView)
         case actions.AskParty():
             path, answer = _STEP_ROUTES[type(action.task)]
             return _long_poll(path, answer, action.task)

@@ -90,6 +90,7 @@ from fedjob_operator._core.steps.budget import with_committed_epsilon
 from fedjob_operator._core.steps.csv_columns import compare_columns
 from fedjob_operator._core.steps.divergence import diverges, last_non_finite_loss
 from fedjob_operator._core.steps.intents import intend, recover
+from fedjob_operator._core.steps.progress import without_stale_progress
 from fedjob_operator._core.steps.rounds import drive
 from fedjob_operator._core.steps.secure_sums import finishing_until
 from fedjob_operator._core.steps.stopping import completion
@@ -156,7 +157,7 @@ def _decide_job(context: Context) -> Step:
     status = _with_spec(job, hold_completion(context, step.status))
     if is_finished(status):
         status = with_resume_hint(context, status)
-    status = describe(job, status)
+    status = without_stale_progress(describe(job, status))
     return step if status is step.status else replace(step, status=status)
 
 

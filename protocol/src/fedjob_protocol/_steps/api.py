@@ -180,6 +180,14 @@ class StepView(TaskView):
     """The answers to a statistic from the clients that are done so far; under masks, only from those that failed."""
     party: PartyView | None = None
     """The party's progress in a masked statistic, once it has its input."""
+    client: ClientIndex | None = Field(default=None, exclude_if=is_absent)
+    """The client that is training. Members and the clients of a private job omit this and the following fields."""
+    step: int | None = Field(default=None, exclude_if=is_absent)
+    """Steps of its optimizer in this round, if they can be counted."""
+    steps: int | None = Field(default=None, exclude_if=is_absent)
+    """Its planned steps, if they are known."""
+    loss: float | None = Field(default=None, exclude_if=is_absent)
+    """A recent training loss, if it is known and finite."""
 
     @field_validator("answers")
     @classmethod

@@ -26,12 +26,12 @@ def test_rows_have_the_range_over_clients_and_clients_their_last_report():
     rounds = Rounds()
     rounds.add([record(0, 0)])
     rounds.add([record(0, 0), record(1, 0, 1).model_copy(update={"contributors": trained, "failed": failed})])
-    assert [row["range"] for row in rounds.rows] == [{}, {"loss": (0.5, 1.5)}]
+    assert [row["training"] for row in rounds.rows] == [{}, {"loss": (1.0, 0.5, 1.5)}]
     assert {index: client["reports"] for index, client in rounds.clients.items()} == {0: 1, 1: 1, 2: 0}
     assert rounds.clients[2]["problem"] == "round 1: TrainerError: no"
     spread = {"loss": Spread(clients=2, mean=2, deviation=1, lowest=1, highest=3)}
     rounds.add([record(2, 0).model_copy(update={"spread": spread})])
-    assert rounds.rows[2]["range"] == {"loss": (1, 3)}, "held-out examples before those of the training"
+    assert rounds.rows[2]["range"] == {"loss": (1, 3)}
 
 
 @pytest.fixture

@@ -14,6 +14,7 @@ import pytest
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.service import Service, load_job
+from fedjob_client._step_meter import meter_of
 from fedjob_client._tasks.delivery import outbox
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.transfer.aggregator import TransferError
@@ -41,7 +42,8 @@ class Scripted:
         return MODEL
 
     def train(self, params, config):
-        config.on_epoch(1, {})
+        meter_of(config).count_step()
+        config.on_epoch(1, {"loss": 0.25})
         return Update(delta={"w": np.full(2, act(self.index), np.float32)}, num_examples=5)
 
     def evaluate(self, params, config):
@@ -119,6 +121,24 @@ async def process(request, tmp_path, monkeypatch):
         await service.close()
         started.go.set()
         await service.worker.run(lambda: None)
+
+
+async def test_step_and_loss_are_told_neither_under_masks_nor_by_a_site(process):
+    client = process.clients[-1]
+    process.script[client] = process.hang
+    process.steps.post(process.task())
+    await async_wait_until(lambda: process.calls[client], "the training")
+
+    def figures():
+        told = process.steps.view(1).model_dump()
+        return {name: told[name] for name in ("client", "step", "steps", "loss") if name in told}
+
+    assert figures() == ({} if process.is_masked else {"client": client, "step": 1, "loss": 0.25})
+    process.steps.site = SitePolicy(report={"metrics": ["accuracy"]})
+    assert "loss" not in figures()
+    process.steps.site = SitePolicy()
+    process.steps.is_member = True
+    assert figures() == {}
 
 
 async def test_new_destinations_cause_no_second_training(process, monkeypatch):

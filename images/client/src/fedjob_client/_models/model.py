@@ -20,6 +20,7 @@ from typing import Any, ClassVar, Protocol, TypeAlias
 import numpy as np
 
 from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._step_meter import meter_of
 from fedjob_client.data.dataset import random_generator
 from fedjob_client.errors import TrainerError
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
@@ -282,16 +283,21 @@ def descend(
     generator = random_generator(config.seed)
     metrics: Metrics = {}
     steps_left = steps_of(config, examples)
+    meter = meter_of(config)
+    meter.planned_steps = steps_left
     for epoch in range(1, epochs_of(config, examples) + 1):
         loss = 0.0
         correct = 0
         seen = min(examples, steps_left * config.batch_size)  # with localSteps, the last epoch may end early
-        for rows in islice(_batches(generator, examples, config.batch_size, to_device), steps_left):
+        batches = islice(_batches(generator, examples, config.batch_size, to_device), steps_left)
+        for number, rows in enumerate(batches, 1):
             steps_left -= 1
             sums = gradient(descent.params, descent.gradient, rows)
             descent.step()
             loss += sums.loss
             correct += sums.correct
+            meter.count_step()
+            meter.sample_loss(loss, min(seen, number * config.batch_size))
             config.check_cancelled()
         metrics = {"loss": float(loss) / seen}
         if model.is_classifier:

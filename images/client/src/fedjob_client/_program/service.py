@@ -175,7 +175,9 @@ class Service:
             handshake = Handshake(
                 SecureJob(config=asked, party=party, clients=turns, site=site, note=self._note, order=order)
             )
-        self._steps = Steps(config, turns, self.transfer, self.recorder, site, handshake, guard=self.guard)
+        self._steps = Steps(
+            config, turns, self.transfer, self.recorder, site, handshake, guard=self.guard, is_member=self.is_outside
+        )
 
     def _audit(self, about: Outgoing, server: str, size: int | None = None, digest: str | None = None) -> None:
         self._auditor.write(about, server, size, digest)

@@ -34,6 +34,7 @@ from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.vectorized_round import GroupWork, trains_together
 from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
 from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._messages.client_api import Destination
@@ -66,6 +67,8 @@ class Steps:
     """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
     guard: MandateGuard | None = None
     """In a federation: refuses whatever the site has not approved."""
+    is_member: bool = False
+    """True at a site, which tells neither steps nor the loss within an epoch."""
     round: Runner | None = field(default=None, init=False)
     statistic: Runner | None = field(default=None, init=False)
     _pace: SumPace = field(default_factory=SumPace, init=False)
@@ -257,11 +260,19 @@ class Steps:
         """Return a step's state with the metrics that the site allows; in a job with privacy, without any."""
         privacy = self.config.privacy
         if privacy is None:
-            return runner.view(self.site.shown(runner.work.progress.metrics))
+            progress = runner.work.progress
+            view = runner.view(self.site.shown(progress.metrics))
+            return view if self.is_member else view.model_copy(update=self._step_figures(progress))
         view = runner.view({})
         if privacy.differential:  # the epoch in which a training ends may depend on the data
             return view.model_copy(update={"epoch": 0})
         return view
+
+    def _step_figures(self, progress: TrainingProgress) -> dict[str, float | None]:
+        if not progress.round:  # no training has begun
+            return {}
+        losses = {} if progress.loss is None else self.site.shown({"loss": progress.loss})
+        return {"client": progress.client, "step": progress.step or None, "steps": progress.planned_steps, **losses}
 
 
 def _is_statistic(posted: StepTask) -> bool:

@@ -46,6 +46,7 @@ class Launch:
     channel: int = -1
     """This field and the following ones are inherited descriptors."""
     stack_pipe: int = -1
+    step_pipe: int = -1
     store_socket: int | None = None
     """For rank 0: the listening socket at which the ranks meet."""
 

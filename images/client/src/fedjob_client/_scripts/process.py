@@ -21,6 +21,8 @@ from typing import Any, Final
 from fedjob_client._scripts.environment import LOOPBACK, script_environment, torchrun_variables
 from fedjob_client._scripts.messages import START, Channel, Failure, Launch
 from fedjob_client._scripts.stacks import dumped_frames, place_of, stack_text
+from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
+from fedjob_client._step_meter import StepMeter
 from fedjob_client.errors import ClientError, ColumnError, TrainerError, _MisuseError
 from fedjob_protocol._runtime.lifeline import LIFELINE_VARIABLE
 from fedjob_protocol._runtime.system import DETACHED
@@ -49,6 +51,7 @@ class _Rank:
     process: "subprocess.Popen[bytes]"
     channel: Channel
     stack_pipe: int
+    step_pipe: int
 
 
 class ScriptProcesses:
@@ -96,6 +99,10 @@ class ScriptProcesses:
                 if isinstance(answer, Failure):
                     raise _error_of(answer, self._prefix(number))
         return [answers[number] for number in sorted(answers)]
+
+    def read_steps(self, meter: StepMeter) -> None:
+        """Copy the newest figures of the first rank into a meter."""
+        read_steps(self._ranks[0].step_pipe, meter)
 
     def stacks(self) -> tuple[str, str]:
         """Return the script's current line for the end of a message, and the stacks of all ranks."""
@@ -150,18 +157,21 @@ class ScriptProcesses:
         self._files.callback(channel.close)
         stack_reader, stack_writer = os.pipe()
         self._files.callback(os.close, stack_reader)
-        launch = replace(launch, channel=theirs.fileno(), stack_pipe=stack_writer)
-        with theirs, os.fdopen(stack_writer, "wb"):
+        step_reader, step_writer = open_step_pipe()
+        self._files.callback(os.close, step_reader)
+        launch = replace(launch, channel=theirs.fileno(), stack_pipe=stack_writer, step_pipe=step_writer)
+        inherited = (launch.channel, stack_writer, step_writer, launch.store_socket)
+        with theirs, os.fdopen(stack_writer, "wb"), os.fdopen(step_writer, "wb"):
             process = subprocess.Popen(  # noqa: S603 - the job's trainer, without a shell
                 [sys.executable, "-u", "-P", "-m", PROGRAM, *command],
                 env=script_environment(os.environ, launch) | variables,
                 stdin=subprocess.DEVNULL if LIFELINE_VARIABLE in os.environ else None,  # for `breakpoint()`
                 stdout=2,  # to standard error, since the client's parent reads its standard output
-                pass_fds=[item for item in (launch.channel, stack_writer, launch.store_socket) if item is not None],
+                pass_fds=[item for item in inherited if item is not None],
                 **DETACHED,
             )
         self._files.enter_context(process)
-        self._ranks.append(_Rank(process=process, channel=channel, stack_pipe=stack_reader))
+        self._ranks.append(_Rank(process=process, channel=channel, stack_pipe=stack_reader, step_pipe=step_reader))
 
     def _receive(self, number: int) -> Any:
         rank = self._ranks[number]

@@ -31,6 +31,7 @@ from fedjob_client._scripts.messages import (
     StepResult,
 )
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
+from fedjob_client._step_meter import meter_of
 from fedjob_client._watched import reads_of
 from fedjob_client.errors import Cancelled, DataError, SettingsError, TrainerError, _MisuseError, one_line
 from fedjob_client.randomness import mark_private
@@ -127,7 +128,15 @@ class ScriptTrainer(Stateful):
         """Run the body of the script's loop once."""
         names = (*TrainingConfig.model_fields, "round", "correction")
         training = {name: object.__getattribute__(config, name) for name in names}  # without counting as read
-        results = self._step(config.round, params, training, self._cancelling(config.check_cancelled))
+        meter = meter_of(config)
+        check_cancelled = self._cancelling(config.check_cancelled)
+
+        def watch() -> None:
+            check_cancelled()
+            self.processes.read_steps(meter)
+
+        results = self._step(config.round, params, training, watch)
+        self.processes.read_steps(meter)  # leaves no record for the next training
         config.check_cancelled()
         first = results[0]
         if first.num_examples and any(result.change.checksum != first.change.checksum for result in results):

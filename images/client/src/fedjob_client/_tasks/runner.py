@@ -172,7 +172,7 @@ class Runner:
         task = self.posted
         model = self._model
         work = self.work
-        work.progress = TrainingProgress()
+        work.progress = TrainingProgress(client=None if trains_together(task) else client)
         try:
             if trains_together(task):
                 turns = self._turns

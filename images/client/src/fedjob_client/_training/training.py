@@ -23,11 +23,13 @@ from typing import Any, Final, Literal
 
 import numpy as np
 from threadpoolctl import threadpool_info
+from typing_extensions import override
 
 from fedjob_client import _nondeterminism
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._gpu import named
 from fedjob_client._sgd import needs_sgd
+from fedjob_client._step_meter import StepMeter
 from fedjob_client._tables.preprocessing import continued
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
@@ -136,9 +138,11 @@ def _cpu() -> str:
 
 
 @dataclass(slots=True, kw_only=True)
-class TrainingProgress:
+class TrainingProgress(StepMeter):
     """Progress of a training. The worker thread writes it, the event loop reads it."""
 
+    client: int | None = None
+    """The client that trains; ``None`` if several train together."""
     round: int = 0
     epochs: int = 1
     """Planned number of epochs."""
@@ -151,10 +155,11 @@ class TrainingProgress:
     history: deque[Mapping[str, float]] = field(default_factory=lambda: deque(maxlen=MAX_KEPT_EPOCHS))
     """Metrics of the last epochs, each with its number as ``epoch``."""
 
+    @override
     def on_epoch(self, epoch: int, metrics: Mapping[str, float]) -> None:
-        """Implement `TrainConfig.on_epoch`."""
         self.check_cancelled()
-        self.metrics, _not_finite = finite_metrics(metrics)
+        self.metrics, not_finite = finite_metrics(metrics)
+        self.take_metrics(dict.fromkeys(not_finite, math.nan) | self.metrics)
         self.epoch = int(epoch)
         numbered: Metrics = {"epoch": self.epoch}  # it comes first, and replaces a metric of the same name
         self.history.append(numbered | self.metrics | numbered)
@@ -230,6 +235,8 @@ def _train_once(
     progress.round = round_number
     progress.epochs = config.epochs
     progress.steps = config.local_steps
+    progress.planned_steps = config.local_steps
+    progress.step = 0  # an algorithm may train several times in a round
     length = f"{config.local_steps} steps" if config.local_steps else f"{config.epochs} epochs"
     settings = f"{length}, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     if script_of(trainer):

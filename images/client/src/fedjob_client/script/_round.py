@@ -63,11 +63,17 @@ class Round(int):
     def report(self, num_examples: int, metrics: Mapping[str, Any] | None = None) -> None:
         """State the result of this pass. The model is taken at the end of the pass, with its last report.
 
+        The job's status shows the ``loss`` of an earlier report while the pass goes on.
+
         Args:
             num_examples: The client's number of training examples, which is the weight of its update.
             metrics: Numbers or tensors of one element, by name.
         """
         self._figures = checked_figures(num_examples, {} if metrics is None else metrics)
+        if self._config is not None:
+            from fedjob_client._step_meter import meter_of  # noqa: PLC0415 - as in `config`
+
+            meter_of(self._config).take_metrics(self._figures.metrics)
 
 
 def checked_figures(num_examples: Any, metrics: object) -> Figures:

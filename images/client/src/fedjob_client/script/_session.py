@@ -20,6 +20,7 @@ from fedjob_client._library_seeds import seed_libraries
 from fedjob_client._lifecycle.class_numbers import as_classes, classes_in, watching_loaders
 from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
 from fedjob_client._scripts.stacks import script_frames
+from fedjob_client._scripts.step_pipe import PipedMeter
 from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.errors import _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training
@@ -145,7 +146,9 @@ class _Session:
         if request.training is None:
             result = self._evaluation(request)
         else:
-            result = yield from self._training(request, TrainConfig.model_construct(**request.training))
+            meter = PipedMeter(descriptor=launch().step_pipe)
+            config = TrainConfig.model_construct(**request.training, on_epoch=meter.on_epoch)
+            result = yield from self._training(request, config)
         link().send(result)
 
     def _training(self, request: StepRequest, given: TrainConfig) -> Generator[Round, None, StepResult]:

@@ -15,6 +15,7 @@ from typing import Any
 
 import torch
 
+from fedjob_client._step_meter import StepMeter
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import _single_rows
 from fedjob_client.torch._batches import on_device
@@ -41,6 +42,10 @@ class Means:
             else:
                 self._sums[name] = self._sums[name] + exact * count
 
+    def total(self, name: str) -> Any:
+        """Return the sum of a metric over all examples, without reading it; NaN if it is not a single number."""
+        return self._sums.get(name, math.nan)
+
     def means(self) -> dict[str, float]:
         """Return the means over all examples, and the last of any values that are not numbers."""
         return self._others | {
@@ -54,6 +59,7 @@ class Loop:
     def __init__(self, trainer: Any, stepper: Stepper) -> None:
         self._trainer = trainer
         self._stepper = stepper
+        self.meter = StepMeter()
         self._repeatable: list[Any] = []
         """With Float16: copies of the batches since the last step, since ``forward`` may change them."""
 
@@ -68,6 +74,7 @@ class Loop:
             has_trained = self._train(batch, sums)
             if has_trained:
                 self._repeat_overflowed_step()
+                self.meter.sample_loss(sums.total("loss"), sums.count)
                 if self._stepper.is_done:
                     break
             elif skipped:  # one such batch is the remainder of an epoch, but a second means too small a batch size

@@ -16,6 +16,7 @@ from typing import Any
 import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
+from fedjob_client._step_meter import meter_of
 from fedjob_client._watched import WatchedConfig as WatchedConfig  # noqa: PLC0414 - released here
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._corrected_steps import CorrectedSteps
@@ -102,6 +103,27 @@ class ProximalTerm:
             parameter.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
 
 
+def step_hook(config: TrainConfig) -> Callable[..., None]:
+    """Return the hook that stops a cancelled training, and counts its steps.
+
+    Optimizers that step in turn, as in a GAN or within a wrapper, make one step together.
+    """
+    meter = meter_of(config)
+    stepped: set[int] = set()
+
+    def before_step(optimizer: Any = None, *_: Any) -> None:
+        config.check_cancelled()
+        if torch.compiler.is_compiling():  # a changing counter would make it compile the step again
+            return
+        if id(optimizer) in stepped:
+            stepped.clear()
+        if not stepped:
+            meter.count_step()
+        stepped.add(id(optimizer))
+
+    return before_step
+
+
 @contextmanager
 def each_step(
     config: TrainConfig, parameters: Iterable[Any], shared: Mapping[str, Any] | None = None
@@ -115,7 +137,7 @@ def each_step(
     """
     corrected = CorrectedSteps(config.correction, shared) if shared and config.correction is not None else None
     term = ProximalTerm(config.proximal_mu, parameters, corrected)
-    handles = [register_optimizer_step_pre_hook(lambda *_: config.check_cancelled())]
+    handles = [register_optimizer_step_pre_hook(step_hook(config))]
     if config.proximal_mu or corrected:
         handles += [
             register_optimizer_step_pre_hook(term.before_step),

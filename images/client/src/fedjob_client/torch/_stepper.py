@@ -5,11 +5,13 @@ Accumulated batches are weighted by their examples: batches of 32 and 8 give the
 Float16 the loss is scaled; after an overflow the scale is halved, and the loop repeats the step.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Final
 
 import torch
+from torch.utils.data import BatchSampler, DataLoader, RandomSampler, SequentialSampler
 
 from fedjob_client.errors import NonFiniteError, SettingsError
 from fedjob_client.trainer import TrainConfig
@@ -32,6 +34,16 @@ def check_precision(device: Any, precision: Precision | None, setting: str) -> N
     needs_support = precision is Precision.BFLOAT16 and device.type == "cuda"
     if needs_support and not torch.cuda.is_bf16_supported(including_emulation=False):
         raise SettingsError(f"{setting}: this GPU has no BFloat16; use Float16")
+
+
+def planned_steps(loader: Any, config: TrainConfig) -> int | None:
+    """Return the steps of a training. A user's own sampler is not asked, since counting may draw random numbers."""
+    if config.local_steps:
+        return config.local_steps
+    batches = loader.batch_sampler if type(loader) is DataLoader else None
+    if type(batches) is not BatchSampler or type(batches.sampler) not in (RandomSampler, SequentialSampler):
+        return None
+    return config.epochs * math.ceil(len(batches) / (config.gradient_accumulation or 1))
 
 
 class Stepper:

@@ -21,6 +21,7 @@ import torch
 
 from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._gpu import named
+from fedjob_client._step_meter import meter_of
 from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
@@ -48,10 +49,10 @@ from fedjob_client.torch._late_adapters import refusing_adapters
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
 from fedjob_client.torch._pictures import Pictures
-from fedjob_client.torch._proximal import check_term, each_step
+from fedjob_client.torch._proximal import check_term, each_step, step_hook
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._shortcuts import PlainSgd, in_whole_batches
-from fedjob_client.torch._stepper import Stepper
+from fedjob_client.torch._stepper import Stepper, planned_steps
 from fedjob_client.torch._tensors import _borrowed, _set_modes, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol._codes.errors import shortened
@@ -254,11 +255,14 @@ class TorchTrainer:
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         parameters = [item for item in self.model.parameters() if item.requires_grad]
         size = self._fedjob_epoch_size(loader) if config.local_steps else None
+        meter = meter_of(config)
+        meter.planned_steps = planned_steps(loader, config)
         loader = in_whole_batches(with_checked_counts(loader, self, config.batch_size))
         stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
         sums = Means()
         skipped = 0
         with self.__default_loop(stepper, config) as loop:
+            loop.meter = meter
             most_epochs = config.local_steps or config.epochs  # each epoch has at least one step
             for epoch in range(1, most_epochs + 1):
                 batches = chain(loader)  # an iterator, so that _fedjob_count_rest continues where the loop stops
@@ -436,7 +440,7 @@ class TorchTrainer:
         is_plain = not is_own and config.optimizer.name == "SGD" and not config.optimizer.parameters
         is_plain &= config.mixed_precision is not Precision.FLOAT16  # its scaler needs a real optimizer
         if is_plain and PlainSgd.fits(parameters):  # false under FedProx or Scaffold, which need optimizer hooks
-            return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
+            return PlainSgd(parameters, config.learning_rate, step_hook(config))
         return self.make_optimizer(parameters, config)
 
     def __default_loop(self, stepper: Stepper, config: TrainConfig) -> AbstractContextManager[Loop]:

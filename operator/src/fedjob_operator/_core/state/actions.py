@@ -9,6 +9,7 @@ it go through an aggregator. A host is a pod with several clients. The hub is th
 """
 
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import StrEnum
 from typing import ClassVar
 
@@ -245,6 +246,16 @@ def task_key(client: PodView, round_number: int, term: int, attempt: int, boot_i
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReadProgress(Call):
+    """Read the state of a pod's task of a round. It is not repeated if it fails."""
+
+    KEY = "progress/{0.pod.incarnation}"
+    round: int
+    due: datetime
+    """Time at which the reading became due, which tells it from earlier ones."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReportFailure(Call):
     """Report to the aggregator that a client will not send an update."""
 
@@ -354,6 +365,7 @@ AnyCall = (
     | OpenRound
     | WatchRound
     | StartTask
+    | ReadProgress
     | ReportFailure
     | AskClients
     | CountExamples

@@ -78,7 +78,7 @@ def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
         # Of clients that take turns at getting a pod, only the decision to skip some has to be stored at once.
         has_skipped_clients = current.turns is not None and bool(current.turns.skipped)
         turns = current.turns if has_skipped_clients else None
-        current = current.model_copy(update={"reported": 0, "state": state, "turns": turns})
+        current = current.model_copy(update={"reported": 0, "state": state, "turns": turns, "progress": None})
     update = {
         "reason": None,
         "message": None,

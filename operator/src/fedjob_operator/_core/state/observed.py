@@ -24,7 +24,7 @@ from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, Ev
 from fedjob_protocol._messages.host_api import BUSY_WITH, ClientCount
 from fedjob_protocol._messages.party_api import PartyView
 from fedjob_protocol._privacy.secure_api import Purpose, digest_of
-from fedjob_protocol._steps.api import ClientAnswer, StepTask
+from fedjob_protocol._steps.api import ClientAnswer, StepTask, StepView
 from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
 from fedjob_protocol.config import Termination
 
@@ -234,6 +234,15 @@ class ReplicaSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ProgressSeen:
+    """The result of a `ReadProgress`."""
+
+    due: datetime
+    view: StepView | None
+    """``None`` if the call has failed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CallFailure:
     """Failure of the last call with some key. Further calls wait for the back-off of the reconcile loop."""
 
@@ -321,6 +330,8 @@ class Observed:
     """Incarnations of clients that have told their device a second time."""
     accepted: Mapping[int, str] = field(default_factory=dict)
     """Key of the last accepted task by client index; after a restart of the operator, tasks are sent again."""
+    progress: Mapping[str, ProgressSeen] = field(default_factory=dict)
+    """The newest readings of the clients' progress, by incarnation."""
     replies: Mapping[Exchange, Mapping[tuple[PodRole, int], Reply]] = field(default_factory=dict)
     """The exchanges of the newest round that has any, each by role and index of a client."""
     counts: Mapping[str, Mapping[int, ClientCount]] = field(default_factory=dict)

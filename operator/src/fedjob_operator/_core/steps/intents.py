@@ -93,6 +93,7 @@ def repeat_attempt(
         "state": IntentState.PROVISIONING,
         "deadline": None,
         "reported": 0,
+        "progress": None,
     }
     return _with_attempt(context, status, current.model_copy(update=update))
 

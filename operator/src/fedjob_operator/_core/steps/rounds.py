@@ -48,6 +48,7 @@ from fedjob_operator._core.steps.evaluation import evaluate
 from fedjob_operator._core.steps.hosts import by_pod, countings_ahead
 from fedjob_operator._core.steps.intents import attempt_title, repeat_attempt
 from fedjob_operator._core.steps.opening import open_round
+from fedjob_operator._core.steps.progress import follow_progress
 from fedjob_operator._core.steps.retries import after_abandonment
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, exchange
 from fedjob_operator._core.steps.secure_totals import described
@@ -133,6 +134,7 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     step = Step(status=_with_progress(context, current, view, pending))
     if view.state is RoundState.OPEN:
         step = _serve_pending(context, step, current, view, pending)
+    step = follow_progress(context, step, pending)
     num_settled = None
     if has_on_demand_pods(context.spec):  # each report frees a pod, so the watch has to return at once
         num_settled = len(view.reported) + len(view.failed)

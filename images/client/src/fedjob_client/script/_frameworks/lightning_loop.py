@@ -160,6 +160,7 @@ class _LightningRounds:
         if isinstance(loss, Tensor):
             # Lightning has divided the loss by the batches of a step.
             self._pacer.add_loss(loss.detach().float().mean() * trainer.accumulate_grad_batches)
+            self._pacer.sample_loss()
 
     def _join(self) -> Pacer:
         trainer = self._trainer

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from fedjob_client._step_meter import StepMeter, meter_of
 from fedjob_client.errors import _MisuseError
 from fedjob_client.script._frameworks.loaders import has_fixed_order, order_epoch
 from fedjob_client.script._frameworks.schedule import Horizon
@@ -30,6 +31,7 @@ class _Tally:
     """The progress within one round."""
 
     round: Round
+    meter: StepMeter
     epochs: int = 0
     """Epochs that have begun."""
     steps: int = 0
@@ -110,12 +112,19 @@ class Pacer:
         self._tally.loss_sum += loss * weight
         self._tally.loss_weight += weight
 
+    def sample_loss(self, unlogged: Any = 0.0, weight: int = 0) -> None:
+        """Show the round's mean loss in the status, with a sum of further losses that have not been added yet."""
+        tally = self._tally
+        tally.meter.sample_loss(tally.loss_sum + unlogged if weight else tally.loss_sum, tally.loss_weight + weight)
+
     def _begin_round(self) -> _Tally:
         current = next(self._rounds)
         self._check_order(current.config.local_steps)
         for horizon in self._horizons():
             horizon.check(current.config, self._data.steps)
-        return _Tally(round=current)
+        meter = meter_of(current.config)
+        meter.planned_steps = current.config.local_steps or current.config.epochs * self._data.steps
+        return _Tally(round=current, meter=meter)
 
     def _check_order(self, local_steps: int | None) -> None:
         cuts_epoch = local_steps is not None and local_steps % self._data.steps != 0

@@ -108,6 +108,8 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
         self._pacer.begin_step()
 
     def on_step_end(self, _args: Any, state: Any, control: Any, **_: Any) -> None:
+        if (unlogged := getattr(self._trainer, "_tr_loss", None)) is not None:  # the trainer may log only rarely
+            self._pacer.sample_loss(unlogged, state.global_step - self._logged_step)
         # Rounding removes the trace that the trainer's own count leaves in the last digits.
         share = round(state.epoch % 1, 9) or 1.0
         state.epoch = self._progress.epoch + share
