@@ -735,8 +735,8 @@ spec:
                       minimum: 1
                       maximum: 10000
                     image:
-                      description: 'Container image of the clients. May be changed while the job is suspended. Default: the
-                        client image that is set in the Helm chart.'
+                      description: 'Container image of the clients. May be changed before round 1, or while the job is suspended.
+                        Default: the image of the Helm chart that suits the job''s model, code and GPUs.'
                       type: string
                       minLength: 1
                       maxLength: 1024
@@ -771,8 +771,9 @@ spec:
                       - GPU
                       default: Auto
                     gpus:
-                      description: GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended.
-                        Default 0.
+                      description: GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart's `jobs.gpu.enabled`,
+                        they also select the image, the requests and the scratch space. May be changed before round 1, or
+                        while suspended. Default 0.
                       type: integer
                       minimum: 0
                       maximum: 64
@@ -882,7 +883,7 @@ spec:
                       default: []
                     template:
                       description: 'PodTemplateSpec, merged strategically over the generated one; the container is called
-                        `client`. May be changed while the job is suspended. Default: none.'
+                        `client`. May be changed before round 1, or while the job is suspended. Default: none.'
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     external:
@@ -1449,7 +1450,7 @@ spec:
                         whenDeleted: Retain
                   template:
                     description: 'PodTemplateSpec, merged strategically over the generated one; the container is called `aggregator`.
-                      May be changed while the job is suspended. Default: none.'
+                      May be changed before round 1, or while the job is suspended. Default: none.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
@@ -1584,14 +1585,15 @@ spec:
                         minimum: 1
                         maximum: 9007199254740991
                   gpus:
-                    description: GPUs of the evaluator. May be changed while the job is suspended. Default 0.
+                    description: GPUs of the evaluator. May be changed before round 1, or while the job is suspended. Default
+                      0.
                     type: integer
                     minimum: 0
                     maximum: 64
                     default: 0
                   template:
-                    description: 'PodTemplateSpec, merged strategically over the generated one. May be changed while suspended.
-                      Default: none.'
+                    description: 'PodTemplateSpec, merged strategically over the generated one. May be changed before round
+                      1, or while the job is suspended. Default: none.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
@@ -2630,8 +2632,8 @@ spec:
                         DoubtfulFit, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate,
                         SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
                         UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel, OtherWeightsEvaluated,
-                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile, MetricNotFinite, UpdateNotDelivered,
-                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
+                        GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused,
+                        UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:
@@ -3380,10 +3382,75 @@ spec:
                       that of clientTorch.
                     type: string
                     maxLength: 1024
+                  clientGpu:
+                    description: Default image of the clients with GPUs. If it is absent, `gpus` changes neither images nor
+                      requests.
+                    type: string
+                    maxLength: 1024
                   aggregator:
                     description: Image of the aggregator.
                     type: string
                     maxLength: 1024
+                  code:
+                    description: Image of the containers that fetch the code.
+                    type: string
+                    maxLength: 1024
+              code:
+                description: 'With `code.git` or `code.requirements`: whether the code is prepared, and the lock of its packages.'
+                type: object
+                properties:
+                  isPrepared:
+                    description: True once the code was fetched, and its requirements are locked.
+                    type: boolean
+                  lock:
+                    description: 'With `code.requirements`: the packages that each pod adds to its image, with versions and
+                      hashes, in pip''s format.'
+                    type: string
+                    maxLength: 100000
+                  inputsDigest:
+                    description: Digest of the parts of the spec, and of the images, that this status describes.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  ordinal:
+                    description: Last number of the name of the pod. No other pod counts.
+                    type: integer
+                    minimum: 0
+                    maximum: 999999
+                  failures:
+                    description: Number of pods in a row that have failed.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  reason:
+                    description: Reason of the last of these failures.
+                    type: string
+                    maxLength: 1024
+                  problem:
+                    description: Its message.
+                    type: string
+                    maxLength: 1024
+                  retryAt:
+                    description: Earliest start of the next pod.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                required:
+                - inputsDigest
+              correction:
+                description: The last edit of an image, of GPUs or of a template before round 1.
+                type: object
+                properties:
+                  number:
+                    description: Number of such edits so far. The pods that follow this one have it as their label `fedjob.dev/correction`.
+                    type: integer
+                    minimum: 1
+                    maximum: 9007199254740991
+                  isPending:
+                    description: True until the earlier pods are gone, and the cluster would accept the new ones.
+                    type: boolean
+                required:
+                - number
               keyId:
                 description: Fingerprint of the key that the credentials of the job's pods are derived from.
                 type: string
@@ -3535,24 +3602,30 @@ spec:
             || !has(oldSelf.status) || self.status != oldSelf.status || ((self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
             g.?name)) && (self.spec.clientGroups.map(g, g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas))
             && (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) &&
-            (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g, g.?image)
-            == oldSelf.spec.clientGroups.map(g, g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer)) && (self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) && (self.spec.clientGroups.map(g,
-            g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) && (self.spec.clientGroups.map(g,
-            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) && (self.spec.clientGroups.map(g,
-            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) && (self.spec.clientGroups.map(g, g.?data)
-            == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
-            g.?volumeClaimTemplates)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
-            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) && (self.spec.clientGroups.map(g, g.?external.?federation)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) && (self.spec.clientGroups.map(g, g.?external.?project)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?project)) && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
-            ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue()
-            ? g.external.members.join('','') : '''')) && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g,
-            g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
-            e.group != g.name || g.replicas <= e.count))))'
+            (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image))
+            && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) && (self.spec.clientGroups.map(g,
+            g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses)
+            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus))
+            && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) && (self.spec.clientGroups.map(g,
+            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
+            == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
+            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g, g.?template))
+            && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
+            && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
+            && (self.spec.clientGroups.map(g, g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation))
+            && (self.spec.clientGroups.map(g, g.?external.?project) == oldSelf.spec.clientGroups.map(g, g.?external.?project))
+            && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')
+            == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') : ''''))
+            && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
+            <= e.count))))'
           message: cannot be changed once the job is accepted or has ended; create a new job
           messageExpression: '!(self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g, g.?name)) ? ''the
             names and the order of the groups cannot be changed once the job is accepted or has ended; create a new job''
@@ -3560,38 +3633,45 @@ spec:
             of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
             g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) ? ''clientsPerPod of a group cannot be
             changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image)) ? ''image
-            of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer)) ? ''trainer of a group cannot be changed once the job is accepted or has ended; create a new job''
-            : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) ? ''args of a group cannot
-            be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses)
-            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses of a group cannot be changed
-            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
-            g.?device)) ? ''device of a group cannot be changed once the job is accepted or has ended; create a new job''
-            : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
-            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) ? ''gpus of a group cannot be changed unless the job is
-            suspended'' : !(self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
-            ? ''backoffLimit of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) ? ''data of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
-            g.?volumeClaimTemplates)) ? ''volumeClaimTemplates of a group cannot be changed once the job is accepted or has
-            ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
-            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) ? ''template of a group cannot be changed unless
-            the job is suspended'' : !(self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
-            g.?external.?minClients)) ? ''external.minClients of a group cannot be changed once the job is accepted or has
-            ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
-            g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation) == oldSelf.spec.clientGroups.map(g,
-            g.?external.?federation)) ? ''external.federation of a group cannot be changed once the job is accepted or has
-            ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project) == oldSelf.spec.clientGroups.map(g,
-            g.?external.?project)) ? ''external.project of a group cannot be changed once the job is accepted or has ended;
-            create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
-            : '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
-            : '''')) ? ''external.members cannot be changed in a federation, whose sites approve the list; start a new job''
-            : !(self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
-            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
-            <= e.count))) ? ''replicas of a group are more than its maxReplicas, or more than its initial replicas'' : ''cannot
-            be changed once the job is accepted or has ended; create a new job'''
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
+            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image))
+            ? ''image of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
+            g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) ? ''trainer of a group cannot be changed once the
+            job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
+            g.?args)) ? ''args of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses of a group
+            cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device of a group cannot be changed once the job
+            is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') ==
+            ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) < 1 &&
+            (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus))
+            ? ''gpus of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
+            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed
+            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?data)) ? ''data of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) ? ''volumeClaimTemplates
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g, g.?template))
+            ? ''template of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
+            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) ? ''external.minClients
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?project) == oldSelf.spec.clientGroups.map(g, g.?external.?project)) ? ''external.project of a group
+            cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
+            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')) ? ''external.members cannot be changed
+            in a federation, whose sites approve the list; start a new job'' : !(self.spec.clientGroups.map(g, g.?replicas)
+            == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g,
+            !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas <= e.count))) ? ''replicas of a
+            group are more than its maxReplicas, or more than its initial replicas'' : ''cannot be changed once the job is
+            accepted or has ended; create a new job'''
           reason: FieldValueForbidden
           fieldPath: .spec.clientGroups
         - rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status) || (self.status.?layout.orValue([]).size()
@@ -3626,8 +3706,10 @@ spec:
           fieldPath: .spec.aggregator.storage
         - rule: '[self.?spec.?aggregator.?template] == [oldSelf.?spec.?aggregator.?template] || !has(self.status) || (self.status.?layout.orValue([]).size()
             == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'''
-          message: cannot be changed unless the job is suspended
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
+            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning''))'
+          message: cannot be changed unless the job is suspended, or has not opened round 1
           reason: FieldValueForbidden
           fieldPath: .spec.aggregator.template
         - rule: '[self.?spec.?evaluation.?periodRounds] == [oldSelf.?spec.?evaluation.?periodRounds] || !has(self.status)
@@ -3647,14 +3729,18 @@ spec:
           fieldPath: .spec.evaluation.data
         - rule: '[self.?spec.?evaluation.?gpus] == [oldSelf.?spec.?evaluation.?gpus] || !has(self.status) || (self.status.?layout.orValue([]).size()
             == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'''
-          message: cannot be changed unless the job is suspended
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
+            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning''))'
+          message: cannot be changed unless the job is suspended, or has not opened round 1
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.gpus
         - rule: '[self.?spec.?evaluation.?template] == [oldSelf.?spec.?evaluation.?template] || !has(self.status) || (self.status.?layout.orValue([]).size()
             == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'''
-          message: cannot be changed unless the job is suspended
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
+            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning''))'
+          message: cannot be changed unless the job is suspended, or has not opened round 1
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.template
         - rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status) || (self.status.?layout.orValue([]).size()

@@ -263,8 +263,8 @@ spec:
                       rule: '!has(self.claimName) || !has(self.storageClassName)'
                   template:
                     description: 'PodTemplateSpec, merged strategically over the generated
-                      one; the container is called `aggregator`. May be changed while
-                      the job is suspended. Default: none.'
+                      one; the container is called `aggregator`. May be changed before
+                      round 1, or while the job is suspended. Default: none.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
@@ -500,14 +500,17 @@ spec:
                     gpus:
                       default: 0
                       description: GPUs of each pod, as a limit of nvidia.com/gpu.
-                        May be changed while the job is suspended. Default 0.
+                        With the Helm chart's `jobs.gpu.enabled`, they also select
+                        the image, the requests and the scratch space. May be changed
+                        before round 1, or while suspended. Default 0.
                       maximum: 64
                       minimum: 0
                       type: integer
                     image:
                       description: 'Container image of the clients. May be changed
-                        while the job is suspended. Default: the client image that
-                        is set in the Helm chart.'
+                        before round 1, or while the job is suspended. Default: the
+                        image of the Helm chart that suits the job''s model, code
+                        and GPUs.'
                       maxLength: 1024
                       minLength: 1
                       type: string
@@ -532,7 +535,7 @@ spec:
                     template:
                       description: 'PodTemplateSpec, merged strategically over the
                         generated one; the container is called `client`. May be changed
-                        while the job is suspended. Default: none.'
+                        before round 1, or while the job is suspended. Default: none.'
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     torchrunProcesses:
@@ -1036,8 +1039,8 @@ spec:
                     type: integer
                   gpus:
                     default: 0
-                    description: GPUs of the evaluator. May be changed while the job
-                      is suspended. Default 0.
+                    description: GPUs of the evaluator. May be changed before round
+                      1, or while the job is suspended. Default 0.
                     maximum: 64
                     minimum: 0
                     type: integer
@@ -1068,7 +1071,8 @@ spec:
                     type: integer
                   template:
                     description: 'PodTemplateSpec, merged strategically over the generated
-                      one. May be changed while suspended. Default: none.'
+                      one. May be changed before round 1, or while the job is suspended.
+                      Default: none.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
@@ -2332,6 +2336,52 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+              code:
+                description: 'With `code.git` or `code.requirements`: whether the
+                  code is prepared, and the lock of its packages.'
+                properties:
+                  failures:
+                    description: Number of pods in a row that have failed.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  inputsDigest:
+                    description: Digest of the parts of the spec, and of the images,
+                      that this status describes.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  isPrepared:
+                    description: True once the code was fetched, and its requirements
+                      are locked.
+                    type: boolean
+                  lock:
+                    description: 'With `code.requirements`: the packages that each
+                      pod adds to its image, with versions and hashes, in pip''s format.'
+                    maxLength: 100000
+                    type: string
+                  ordinal:
+                    description: Last number of the name of the pod. No other pod
+                      counts.
+                    maximum: 999999
+                    minimum: 0
+                    type: integer
+                  problem:
+                    description: Its message.
+                    maxLength: 1024
+                    type: string
+                  reason:
+                    description: Reason of the last of these failures.
+                    maxLength: 1024
+                    type: string
+                  retryAt:
+                    description: Earliest start of the next pod.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - inputsDigest
+                type: object
               columns:
                 description: The columns of the dataset `csv`; unset for other data.
                 properties:
@@ -2455,6 +2505,23 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              correction:
+                description: The last edit of an image, of GPUs or of a template before
+                  round 1.
+                properties:
+                  isPending:
+                    description: True until the earlier pods are gone, and the cluster
+                      would accept the new ones.
+                    type: boolean
+                  number:
+                    description: Number of such edits so far. The pods that follow
+                      this one have it as their label `fedjob.dev/correction`.
+                    maximum: 9007199254740991
+                    minimum: 1
+                    type: integer
+                required:
+                - number
+                type: object
               currentRound:
                 description: The current round.
                 properties:
@@ -2876,6 +2943,11 @@ spec:
                     description: Default image of the clients.
                     maxLength: 1024
                     type: string
+                  clientGpu:
+                    description: Default image of the clients with GPUs. If it is
+                      absent, `gpus` changes neither images nor requests.
+                    maxLength: 1024
+                    type: string
                   clientTorch:
                     description: Default image of the clients whose code needs PyTorch.
                     maxLength: 1024
@@ -2883,6 +2955,10 @@ spec:
                   clientTorchCpu:
                     description: Default image of the clients that need PyTorch and
                       get no GPU. If it is absent, they have that of clientTorch.
+                    maxLength: 1024
+                    type: string
+                  code:
+                    description: Image of the containers that fetch the code.
                     maxLength: 1024
                     type: string
                 type: object
@@ -3880,8 +3956,9 @@ spec:
                         TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned,
                         ObjectiveReversed, ClassesDiffer, TrainedOutsideModel, OtherWeightsEvaluated,
                         GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile,
-                        MetricNotFinite, UpdateNotDelivered, EvaluationNotDelivered,
-                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
+                        MetricNotFinite, CodeIncomplete, GpuUnused, UpdateNotDelivered,
+                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
+                        EditIgnored or Study.
                       maxLength: 1024
                       type: string
                     round:
@@ -4017,42 +4094,49 @@ spec:
             == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) ? ''clientsPerPod
             of a group cannot be changed once the job is accepted or has ended; create
             a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
-            g.?image)) ? ''image of a group cannot be changed unless the job is suspended''
-            : !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer)) ? ''trainer of a group cannot be changed once the job is
-            accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) ? ''args of a group
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
+            g.?image)) ? ''image of a group cannot be changed unless the job is suspended,
+            or has not opened round 1'' : !(self.spec.clientGroups.map(g, g.?trainer)
+            == oldSelf.spec.clientGroups.map(g, g.?trainer)) ? ''trainer of a group
             cannot be changed once the job is accepted or has ended; create a new
-            job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
-            g.?torchrunProcesses)) ? ''torchrunProcesses of a group cannot be changed
-            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device
+            job'' : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
+            g.?args)) ? ''args of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses)
+            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device)) ? ''device of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            g.?gpus)) ? ''gpus of a group cannot be changed unless the job is suspended,
+            or has not opened round 1'' : !(self.spec.clientGroups.map(g, g.?backoffLimit)
+            == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?data)) ? ''data of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
+            == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) ? ''volumeClaimTemplates
             of a group cannot be changed once the job is accepted or has ended; create
             a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            g.?gpus)) ? ''gpus of a group cannot be changed unless the job is suspended''
-            : !(self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
-            g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed once the
-            job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) ? ''data of a group
-            cannot be changed once the job is accepted or has ended; create a new
-            job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
-            g.?volumeClaimTemplates)) ? ''volumeClaimTemplates of a group cannot be
-            changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
-            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) ? ''template
-            of a group cannot be changed unless the job is suspended'' : !(self.spec.clientGroups.map(g,
-            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
-            ? ''external.minClients of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?tokenSecretRef)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project) ==
-            oldSelf.spec.clientGroups.map(g, g.?external.?project)) ? ''external.project
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?template) ==
+            oldSelf.spec.clientGroups.map(g, g.?template)) ? ''template of a group
+            cannot be changed unless the job is suspended, or has not opened round
+            1'' : !(self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?minClients)) ? ''external.minClients of a group cannot be
+            changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
+            ? ''external.tokenSecretRef of a group cannot be changed once the job
+            is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation))
+            ? ''external.federation of a group cannot be changed once the job is accepted
+            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?project)) ? ''external.project
             of a group cannot be changed once the job is accepted or has ended; create
             a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
             ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
@@ -4072,32 +4156,38 @@ spec:
             g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) &&
             (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
             g.?clientsPerPod)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
+            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
             g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
             g.?trainer)) && (self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
             g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
             g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?device) ==
             oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
-            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus)) && (self.spec.clientGroups.map(g,
-            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
-            && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))
+            || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            g.?gpus)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
+            g.?backoffLimit)) && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
             g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) ==
             oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || self.spec.clientGroups.map(g,
-            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)) && (self.spec.clientGroups.map(g,
-            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
-            && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
-            g.?external.?tokenSecretRef)) && (self.spec.clientGroups.map(g, g.?external.?federation)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) && (self.spec.clientGroups.map(g,
-            g.?external.?project) == oldSelf.spec.clientGroups.map(g, g.?external.?project))
-            && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ?
-            g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))
+            || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
+            g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) && (self.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
+            && (self.spec.clientGroups.map(g, g.?external.?federation) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?federation)) && (self.spec.clientGroups.map(g, g.?external.?project)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?project)) && (self.spec.clientGroups.map(g,
             g.?external.?federation.hasValue() ? g.external.members.join('','') :
-            '''')) && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g,
-            g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g,
-            !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
-            <= e.count))))'
+            '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue()
+            ? g.external.members.join('','') : '''')) && (self.spec.clientGroups.map(g,
+            g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
+            e.group != g.name || g.replicas <= e.count))))'
         - fieldPath: .spec.code
           message: cannot be changed once the job is accepted or has ended; create
             a new job
@@ -4141,12 +4231,15 @@ spec:
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
             !has(self.status.volume) && !has(self.status.completionTime))'
         - fieldPath: .spec.aggregator.template
-          message: cannot be changed unless the job is suspended
+          message: cannot be changed unless the job is suspended, or has not opened
+            round 1
           reason: FieldValueForbidden
           rule: '[self.?spec.?aggregator.?template] == [oldSelf.?spec.?aggregator.?template]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
             !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'''
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
         - fieldPath: .spec.evaluation.periodRounds
           message: cannot be changed once the job is accepted or has ended; create
             a new job
@@ -4169,19 +4262,25 @@ spec:
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
             !has(self.status.volume) && !has(self.status.completionTime))'
         - fieldPath: .spec.evaluation.gpus
-          message: cannot be changed unless the job is suspended
+          message: cannot be changed unless the job is suspended, or has not opened
+            round 1
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?gpus] == [oldSelf.?spec.?evaluation.?gpus]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
             !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'''
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
         - fieldPath: .spec.evaluation.template
-          message: cannot be changed unless the job is suspended
+          message: cannot be changed unless the job is suspended, or has not opened
+            round 1
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?template] == [oldSelf.?spec.?evaluation.?template]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
             !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'''
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
+            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
         - fieldPath: .spec.objective
           message: cannot be changed once the job is accepted or has ended; create
             a new job
@@ -4971,7 +5070,7 @@ spec:
         image: fedjob.invalid/operator:0.5.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.5.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.5.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.5.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.5.0\"},\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.5.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.5.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.5.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.5.0\",\"requirements\":true},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.5.0\"},\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:

@@ -55,7 +55,7 @@ jobs:
     # These requests give way to a LimitRange of the namespace, and to limits in a template. null: no requests.
     resources:
       requests: {cpu: 50m, memory: 128Mi}
-  # Image of pods with a pretrained model, or whose submitted code imports PyTorch.
+  # Image of pods with a pretrained model, with code from Git, or whose submitted code imports PyTorch.
   # Without tag and digest, it has the tag of the client's image.
   clientTorch:
     # Default: client-torch beside the client's repository; if that is not called client, the client's image itself.
@@ -66,6 +66,23 @@ jobs:
     enabled: false
     # Default: client-torch-cpu beside the client's repository, with the client's tag.
     image: {repository: "", tag: "", digest: ""}
+  gpu:
+    # Let `gpus` select an image that can use them, with the requests below and more scratch space. Set this in a new
+    # installation. It is off so that an upgrade keeps the images, requests and digests of your manifests.
+    enabled: false
+    # Image of those pods that need no PyTorch. Default: client-cuda beside the client's repository, with the client's tag.
+    image: {repository: "", tag: "", digest: ""}
+    # For each GPU of a pod. Limits and the namespace's LimitRanges cap them.
+    resources:
+      requests: {cpu: "2", memory: 8Gi}
+  # Jobs with code.git or code.requirements.
+  code:
+    # Image of the containers that run git. Default: code beside the client's repository, with the client's tag.
+    image: {repository: "", tag: "", digest: ""}
+    # false refuses new jobs with code.requirements.
+    requirements: true
+    # The index from which pods install them. Default: PyPI.
+    indexUrl: ""
   aggregator:
     image: {repository: aggregator, tag: "", digest: ""}
     resources:
@@ -107,6 +124,7 @@ rbac:
   # ClusterRoles that add permissions for FederatedJobs and Federations to the built-in view, edit and admin.
   userRoles: true
   # Let the operator read logs and update Secrets, to save the end of a pod's log before it deletes the pod.
+  # Jobs with code.requirements need this too, since the operator takes their lock from a log.
   podLogs: true
   # Let the operator get ConfigMaps by name, to pass the code of a job on to the sites of a federation.
   federationCode: true

@@ -17,6 +17,7 @@ from textwrap import wrap
 from types import ModuleType
 from typing import Any, Final, get_args
 
+from fedjob_client._cuda.choice import LINKS, NETWORKS
 from fedjob_client._differential.dense import LAYERS
 from fedjob_client._models.family import Family
 from fedjob_protocol._registry.workloads import PartName
@@ -153,6 +154,7 @@ def _model_traits() -> Iterator[str]:
             "is_regression": issubclass(kind, Family),
             "takes_images": not declared.data_set and kind.takes_images,
             "has_example_gradients": declaration.name in LAYERS,
+            "gpu_library": "numba" if kind in LINKS else "torch" if kind in NETWORKS else None,
         }
         fields = (
             f"{name}=Outcome.{value.name}" if isinstance(value, Outcome) else f"{name}={_literal(value)}"

@@ -26,6 +26,13 @@ _IS_PENDING: Final = (
 """True until the job is accepted, has taken a volume, or has ended."""
 _IS_SUSPENDED: Final = "oldSelf.spec.suspend || self.?status.?phase.orValue('') == 'Suspended'"
 """A resumed job stays in that phase for as long as the cluster refuses its pods."""
+_IS_BEFORE_ROUND_1: Final = (
+    "(!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) < 1 && "
+    "(self.?status.?currentRound.?number.orValue(0) < 1 || "
+    "self.status.currentRound.?state.orValue('Provisioning') == 'Provisioning'))"
+)
+"""The twin of `has_opened_round_1`, for a job that has not ended."""
+_MAY_CHANGE_PODS: Final = f"{_IS_SUSPENDED} || {_IS_BEFORE_ROUND_1}"
 _IS_STATUS_WRITE: Final = "!has(oldSelf.status) || self.status != oldSelf.status"
 """No request changes both status and spec."""
 _IS_COMPLETE: Final = (
@@ -34,7 +41,7 @@ _IS_COMPLETE: Final = (
 )
 
 _FIXED: Final = "cannot be changed once the job is accepted or has ended; create a new job"
-_FIXED_WITH_PODS: Final = "cannot be changed unless the job is suspended"
+_FIXED_WITH_PODS: Final = "cannot be changed unless the job is suspended, or has not opened round 1"
 
 # A status write must never be refused because of the spec, so unchanged values always pass.
 _ROUNDS: Final = (
@@ -87,7 +94,7 @@ def _field_rule(path: str) -> Validation:
     if path == "spec.managedBy":  # it decides which controller may accept the job
         message = "cannot be changed"
     elif WHILE_SUSPENDED.fullmatch(path):
-        rule = f"{rule} || {_IS_PENDING} || {_IS_SUSPENDED}"
+        rule = f"{rule} || {_IS_PENDING} || {_MAY_CHANGE_PODS}"
         message = _FIXED_WITH_PODS
     else:
         rule = f"{rule} || {_IS_PENDING}"
@@ -117,7 +124,7 @@ def _group_checks(group: Schema) -> Iterator[tuple[str, str]]:
         if name == "name":
             yield is_unchanged, f"the names and the order of the groups {_FIXED}"
         elif WHILE_SUSPENDED.fullmatch(path):
-            yield f"{_IS_SUSPENDED} || {is_unchanged}", f"{name} of a group {_FIXED_WITH_PODS}"
+            yield f"{_MAY_CHANGE_PODS} || {is_unchanged}", f"{name} of a group {_FIXED_WITH_PODS}"
         else:
             yield is_unchanged, f"{name} of a group {_FIXED}"
     yield (

@@ -41,6 +41,12 @@ WARNINGS: Final = {
             "PyTorch has [no deterministic kernel](../operate/gpus.md) for an operation, or a setting prevents its "
             "use, so the model may not be reproducible."
         ),
+        "GpuUnused": (
+            "Pods have held GPUs, but [trained on the CPU](../operate/gpus.md#checking-that-the-gpus-are-used)."
+        ),
+        "CodeIncomplete": (
+            "The pods lack submodules, files in Git LFS or broken links of [the commit](../operate/code.md)."
+        ),
         "DataChanged": "A client's files changed during the job.",
         "CodeChanged": "A client's code changed during the job.",
         "CodeDiffers": "A client's code differs from that of the other clients.",

@@ -74,6 +74,21 @@ app.kubernetes.io/part-of: fedjob
 {{- end -}}
 {{- $_ := set $jobs "clientTorchCpu" (dict "image" (include "fedjob.derivedImage" $cpu)) -}}
 {{- end -}}
+{{- $gpu := dig "gpu" dict $jobs -}}
+{{- $_ := unset $jobs "gpu" -}}
+{{- if $gpu.enabled -}}
+{{- $cuda := dict "image" (dig "image" dict $gpu) "name" "client-cuda" "beside" $jobs.client.image "root" $ -}}
+{{- $_ := set $jobs "gpu" (dict "resources" (default dict $gpu.resources)) -}}
+{{- if or (dig "image" "repository" "" $gpu) (eq (base $jobs.client.image.repository) "client") -}}
+{{- $_ := set $jobs.gpu "image" (include "fedjob.derivedImage" $cuda) -}}
+{{- end -}}
+{{- end -}}
+{{- $code := dig "code" dict $jobs -}}
+{{- $fetcher := dict "image" (dig "image" dict $code) "name" "code" "beside" $jobs.client.image "root" $ -}}
+{{- $_ := set $jobs "code" (dict "image" (include "fedjob.derivedImage" $fetcher) "requirements" (dig "requirements" true $code)) -}}
+{{- with $code.indexUrl -}}
+{{- $_ := set $jobs.code "indexUrl" . -}}
+{{- end -}}
 {{- $results := dict "image" (dig "results" "image" dict $jobs) "name" "server" "beside" $jobs.aggregator.image "root" $ -}}
 {{- $_ := set $jobs "results" (dict "image" (include "fedjob.derivedImage" $results)) -}}
 {{- if not (dig "commonMetadata" dict $jobs | values | compact) -}}

@@ -264,7 +264,7 @@ class Reconciler:
         """Perform an action through its port."""
         match action:
             case actions.CreatePod():
-                await self.pods.create(job, action)
+                await self.pods.create(as_accepted(job, self.platform), action)  # the code is prepared before that
                 return None
             case actions.DeletePod():
                 await self._delete(job, action)

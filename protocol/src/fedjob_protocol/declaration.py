@@ -9,7 +9,7 @@ of regression, such as logistic or Poisson.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeVar
 
 from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
@@ -96,6 +96,8 @@ class ModelTraits(Message):
     takes_images: bool = False
     has_example_gradients: bool = False
     """It can be trained with differential privacy for records."""
+    gpu_library: Literal["numba", "torch"] | None = None
+    """What it needs to train on a GPU, unless its workload uses PyTorch anyway; ``None`` if it cannot."""
 
     @property
     def needs_table(self) -> bool:

@@ -61,7 +61,7 @@ from fedjob_protocol.wire import printable_lines
 if TYPE_CHECKING:
     from fedjob._engine.runner import Runner
 
-ROLES: Final = ("client", "aggregator", "evaluator", "server", "results")
+ROLES: Final = ("client", "aggregator", "evaluator", "server", "results", "code")
 Start: TypeAlias = Callable[[Plan], "Runner"]
 
 

@@ -212,7 +212,10 @@ def _skipping_unreadable_log(pod: Document) -> Iterator[None]:
 def main_container(pod: Document) -> str:
     """Return the name of our container; a webhook may have put another one first."""
     names = [container["name"] for container in pod["spec"]["containers"]]
-    program = next((name for name in names if name in (PodRole.CLIENT, PodRole.AGGREGATOR, PodRole.RESULTS)), names[0])
+    program = next(
+        (name for name in names if name in (PodRole.CLIENT, PodRole.AGGREGATOR, PodRole.RESULTS, PodRole.CODE)),
+        names[0],
+    )
     return str(pod["metadata"].get("annotations", {}).get(DEFAULT_CONTAINER) or program)
 
 

@@ -64,6 +64,8 @@ def _cause(job: FederatedJob, which: ProgramFilter, target: str) -> str:
         return "it has no such aggregator"
     if which.role == PodRole.RESULTS and job.spec.results is None:
         return "it has no spec.results"
+    if which.role == PodRole.CODE and job.status.code is None:
+        return "no pod has prepared its code"
     has_numbered_clients = bool(job.status.layout)  # true once the job is accepted
     implies_client = which.role is None and index != 0 and has_numbered_clients  # every role has an index 0
     if which.role == PodRole.CLIENT or implies_client:

@@ -45,12 +45,25 @@ def model_card(
         "metrics": dict(record.metrics or {}) if record else {},
         "examples": record.examples if record and counts_examples(job) else None,
         **_privacy(job, record, records),
+        **_code(job),
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
         "chain": chain,
     }
     if kept_volume and job.spec.model.name == UNKNOWN:  # the volume lacks the spec
         card |= dict.fromkeys(("seed", "model", "strategy", "rounds", "phase", "isBest"))
     return card
+
+
+def _code(job: FederatedJob) -> dict[str, Any]:
+    """Name the commit of the code, and the lock of the packages that pods have added to their image."""
+    code = job.spec.code
+    lock = job.status.code.lock if job.status.code else None
+    entries: dict[str, Any] = {}
+    if code and code.git:
+        entries["git"] = code.git.model_dump(include={"url", "commit", "path"})
+    if lock is not None:
+        entries["lock"] = lock.splitlines()
+    return {"code": entries} if entries else {}
 
 
 def _link(record: RoundRecord) -> dict[str, Any]:

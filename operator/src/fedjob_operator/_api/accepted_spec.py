@@ -22,7 +22,7 @@ ALWAYS: Final = re.compile(
 WHILE_SUSPENDED: Final = re.compile(
     r"spec\.(?:clientGroups\[\d+\]\.(?:gpus|image|template)|evaluation\.(?:gpus|template)|aggregator\.template)"
 )
-"""Fields that describe pods, and may be changed while the job is suspended and has none."""
+"""Fields that describe pods, and may be changed before round 1, or while the job is suspended and has none."""
 _UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
 """The fields of `ALWAYS` that reports describe. They keep the values that they have when the training ends."""
 _ABSENT: Final = object()
@@ -36,6 +36,12 @@ def spec_record(spec: FederatedJobSpec) -> str:
     return spec.model_dump_json(by_alias=True, exclude_none=True)
 
 
+def pod_fields(spec: FederatedJobSpec) -> list[object]:
+    """Return the values of the fields in `WHILE_SUSPENDED`."""
+    groups = [(group.gpus, group.image, group.template) for group in spec.client_groups]
+    return [*groups, spec.evaluation.gpus, spec.evaluation.template, spec.aggregator.template]
+
+
 def checked_record(record: str) -> str:
     """Return the text of ``status.acceptedSpec``; raise `ValueError` if it is not a spec."""
     try:
@@ -46,7 +52,12 @@ def checked_record(record: str) -> str:
 
 
 def spec_in_effect(
-    record: str, edited: FederatedJobSpec, phase: Phase, *, has_training_ended: bool = False
+    record: str,
+    edited: FederatedJobSpec,
+    phase: Phase,
+    *,
+    has_training_ended: bool = False,
+    is_before_round_1: bool = False,
 ) -> tuple[FederatedJobSpec, tuple[str, ...]]:
     """Return the accepted spec with the allowed edits, and the paths of the fields whose edits are ignored.
 
@@ -55,12 +66,13 @@ def spec_in_effect(
         edited: The spec that the resource has now.
         phase: The phase in the status.
         has_training_ended: Whether the job only waits for its results to be written.
+        is_before_round_1: Whether the job is unfinished, and has not opened round 1.
     """
     if record == spec_record(edited):
         return edited, ()
     accepted = FederatedJobSpec.model_validate_json(record)
     merge = _Merge(
-        may_change_pods=phase is Phase.SUSPENDED or accepted.suspend or edited.suspend,
+        may_change_pods=is_before_round_1 or phase is Phase.SUSPENDED or accepted.suspend or edited.suspend,
         is_finished=phase in (Phase.COMPLETE, Phase.FAILED),
         has_training_ended=has_training_ended,
         ignored=[],
@@ -98,8 +110,8 @@ class _Merge:
         if path == "spec.results":
             return not self.is_finished
         if WHILE_SUSPENDED.fullmatch(path):
-            # The API server refuses a visible edit unless the job is suspended. So if there is one, the job was
-            # suspended at that time, even if no operator saw that.
+            # The API server refuses a visible edit of a job that trains. So if there is one, the job was suspended
+            # or before round 1 at that time, even if no operator saw that.
             is_visible_to_server = not _only_swaps_keys(accepted, edited)
             return self.may_change_pods or is_visible_to_server
         return ALWAYS.fullmatch(path) is not None

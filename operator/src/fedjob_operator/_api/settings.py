@@ -25,6 +25,26 @@ class ImageSettings(Message):
     image: Annotated[str, Field(min_length=1)]
 
 
+class GpuSettings(Message):
+    """Defaults of pods with GPUs."""
+
+    image: Annotated[str, Field(min_length=1)] | None = None
+    """Their image if they need no PyTorch; ``None`` gives them that of `JobSettings.client_torch`."""
+    resources: FreeForm = Field(default={})
+    """``requests`` and ``limits`` for each GPU."""
+
+
+class CodeSettings(Message):
+    """How pods get code from Git, and its requirements."""
+
+    image: Annotated[str, Field(min_length=1)] = f"fedjob.invalid/code:{__version__}"
+    """Containers that fetch the code."""
+    requirements: bool = True
+    """Whether new jobs may install packages."""
+    index_url: Annotated[str, Field(pattern=r"^https?://[^@\s/]+(/\S*)?$")] | None = None
+    """The index of packages; ``None`` is uv's default. Tenants can read it, so it has no credentials."""
+
+
 class NetworkSettings(Message):
     """Peers of NetworkPolicies, besides the job's own pods."""
 
@@ -52,6 +72,10 @@ class JobSettings(Message):
     """Clients of pretrained models, or whose code imports PyTorch; ``None`` gives them the image of `client`."""
     client_torch_cpu: ImageSettings | None = None
     """Those of these clients that get no GPU; ``None`` gives them the image of `client_torch`."""
+    gpu: GpuSettings | None = None
+    """Clients with GPUs; with ``None``, they differ from the others only in their GPUs."""
+    code: CodeSettings = CodeSettings()
+    """Jobs with ``code.git`` or ``code.requirements``."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
     """Aggregators."""
     results: ImageSettings = ImageSettings(image=f"fedjob.invalid/server:{__version__}")
@@ -82,6 +106,8 @@ class JobSettings(Message):
     """``None`` creates no NetworkPolicies."""
     has_default_devices: bool = Field(default=False, exclude=True)
     """True if a LimitRange gives each container a device. The operator sets this for each namespace."""
+    limit_ranges: tuple[FreeForm, ...] = Field(default=(), exclude=True)
+    """The items of the LimitRanges for containers and pods. The operator sets this for each namespace."""
 
     @field_validator("common_metadata")
     @classmethod

@@ -244,8 +244,8 @@ class ClientGroup(Message):
     process is called a worker. The trained model does not depend on this number. Immutable on a cluster. Default 1;
     `fedjob run` chooses more if the machine is too small for one process per client."""
     image: Text | None = Field(default=None, min_length=1)
-    """Container image of the clients. May be changed while the job is suspended. Default: the client image that is set
-    in the Helm chart."""
+    """Container image of the clients. May be changed before round 1, or while the job is suspended. Default: the
+    image of the Helm chart that suits the job's model, code and GPUs."""
     trainer: TrainerName | None = None
     """Your own trainer: a class as `package.module:Class`, or the relative path of a training script such as
     `train.py`. Immutable. Default: the built-in one for `spec.model.name`."""
@@ -258,7 +258,8 @@ class ClientGroup(Message):
     device: Device = Device.AUTO
     """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0
-    """GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended. Default 0."""
+    """GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart's `jobs.gpu.enabled`, they also select the
+    image, the requests and the scratch space. May be changed before round 1, or while suspended. Default 0."""
     backoff_limit: Annotated[int, Whole(0, 1000)] = 3
     """How often a client's failed pod is replaced before the client counts as lost. With clientPods PerRound, the limit
     applies each time that the client is selected. Pods that are ended by their node or by the cluster do not count, and
@@ -269,7 +270,7 @@ class ClientGroup(Message):
     """PersistentVolumeClaims created for each pod and kept when it restarts. Immutable. Default: none."""
     template: FreeForm | None = None
     """PodTemplateSpec, merged strategically over the generated one; the container is called `client`. May be changed
-    while the job is suspended. Default: none."""
+    before round 1, or while the job is suspended. Default: none."""
     external: External | None = None
     """Instead of replicas: clients that the job does not start, but that run elsewhere and register themselves. They
     are called members. Immutable. Default: none."""
@@ -318,7 +319,7 @@ class Aggregator(Message):
     """The volume of the checkpoints. Default: 1Gi, kept when the job is deleted."""
     template: FreeForm | None = None
     """PodTemplateSpec, merged strategically over the generated one; the container is called `aggregator`. May be
-    changed while the job is suspended. Default: none."""
+    changed before round 1, or while the job is suspended. Default: none."""
 
 
 class Evaluation(Message):
@@ -337,9 +338,10 @@ class Evaluation(Message):
     data: DataOverride | None = None
     """Data of the evaluator. Default: the held-out part of `spec.data`."""
     gpus: Annotated[int, Whole(0, 64)] = 0
-    """GPUs of the evaluator. May be changed while the job is suspended. Default 0."""
+    """GPUs of the evaluator. May be changed before round 1, or while the job is suspended. Default 0."""
     template: FreeForm | None = None
-    """PodTemplateSpec, merged strategically over the generated one. May be changed while suspended. Default: none."""
+    """PodTemplateSpec, merged strategically over the generated one. May be changed before round 1, or while the job is
+    suspended. Default: none."""
 
 
 class Serve(Message):

@@ -31,6 +31,7 @@ from fedjob_operator._api.types import (
 from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._tables.csv_columns import CsvColumns
+from fedjob_protocol._user_code.packages.lock import MAX_LOCK
 from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole, is_absent
 
 MAX_RECENT_ROUNDS = 10
@@ -202,7 +203,7 @@ class JobWarning(Answer):
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
     TrainedOutsideModel, OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept,
-    SharedFile, MetricNotFinite,
+    SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused,
     UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
     round: RoundNumber
     """The first round in which the warning applied."""
@@ -650,8 +651,43 @@ class Images(Answer):
     """Default image of the clients whose code needs PyTorch."""
     client_torch_cpu: Text | None = None
     """Default image of the clients that need PyTorch and get no GPU. If it is absent, they have that of clientTorch."""
+    client_gpu: Text | None = Field(default=None, exclude_if=is_absent)
+    """Default image of the clients with GPUs. If it is absent, `gpus` changes neither images nor requests."""
     aggregator: Text | None = None
     """Image of the aggregator."""
+    code: Text | None = Field(default=None, exclude_if=is_absent)
+    """Image of the containers that fetch the code."""
+
+
+class CodeStatus(Answer):
+    """The preparation of the code by a pod without GPUs, and its result."""
+
+    is_prepared: Bool = False
+    """True once the code was fetched, and its requirements are locked."""
+    lock: str | None = Field(default=None, max_length=MAX_LOCK)
+    """With `code.requirements`: the packages that each pod adds to its image, with versions and hashes, in pip's
+    format."""
+    inputs_digest: Digest
+    """Digest of the parts of the spec, and of the images, that this status describes."""
+    ordinal: Annotated[int, Whole(0, MAX_RESULTS_ORDINAL)] = 0
+    """Last number of the name of the pod. No other pod counts."""
+    failures: Counter = 0
+    """Number of pods in a row that have failed."""
+    reason: Text | None = None
+    """Reason of the last of these failures."""
+    problem: Text | None = None
+    """Its message."""
+    retry_at: Time | None = None
+    """Earliest start of the next pod."""
+
+
+class Correction(Answer):
+    """The last edit of the pods of a job that was not suspended."""
+
+    number: Amount
+    """Number of such edits so far. The pods that follow this one have it as their label `fedjob.dev/correction`."""
+    is_pending: Bool = False
+    """True until the earlier pods are gone, and the cluster would accept the new ones."""
 
 
 class Condition(Answer):
@@ -750,6 +786,10 @@ class FederatedJobStatus(Answer):
     """State of the aggregators."""
     images: Images | None = None
     """Images that are fixed when the job is accepted."""
+    code: CodeStatus | None = Field(default=None, exclude_if=is_absent)
+    """With `code.git` or `code.requirements`: whether the code is prepared, and the lock of its packages."""
+    correction: Correction | None = Field(default=None, exclude_if=is_absent)
+    """The last edit of an image, of GPUs or of a template before round 1."""
     key_id: Text | None = None
     """Fingerprint of the key that the credentials of the job's pods are derived from."""
     conditions: tuple[Condition, ...] = Field(default=(), max_length=16)
@@ -771,6 +811,13 @@ class FederatedJobStatus(Answer):
         """Return whether the condition of a type is True."""
         condition = self.condition(kind)
         return condition is not None and condition.status is ConditionStatus.TRUE
+
+
+def has_opened_round_1(status: FederatedJobStatus) -> bool:
+    """Return whether clients may be training, or have trained. Until then, the job's pods can be corrected."""
+    current = status.current_round
+    is_open = current is not None and current.number > 0 and current.state is not IntentState.PROVISIONING
+    return is_open or status.rounds.committed > 0
 
 
 def training_end(status: FederatedJobStatus) -> TrainingEnd | None:

@@ -13,7 +13,7 @@ from pydantic import Field
 
 from fedjob_operator._api.resolve import sites_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import ColumnsStatus, KeptVolume, LayoutEntry
+from fedjob_operator._api.status import CodeStatus, ColumnsStatus, KeptVolume, LayoutEntry
 from fedjob_operator._api.types import Document, Index, Label, as_object
 from fedjob_operator._api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL
 from fedjob_protocol._privacy.secure_api import digest_of
@@ -52,6 +52,8 @@ class VolumeRecord(Answer):
     """The range of client indices of each client group, which a continuing job has to keep."""
     columns: ColumnsStatus | None = None
     """The model's columns and their order, for the data set ``csv``."""
+    code: CodeStatus | None = Field(default=None, exclude_if=is_absent)
+    """The lock of the job's requirements, which a continuing job has to keep."""
     late_indices: tuple[Index, ...] = ()
     """The clients that ``lateJoiners: Refuse`` has excluded, since they were not ready at the start."""
     privacy_digest: str | None = None

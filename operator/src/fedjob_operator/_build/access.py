@@ -163,6 +163,14 @@ def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
     return policy
 
 
+def preparation_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
+    """Return the policy of the pod that prepares the code, which runs before the others are known. It admits no one."""
+    policy = ingress_policy(job, "code", pod_selector(job.metadata.uid, PodRole.CODE), [])
+    if settings.egress is not None:
+        policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
+    return policy
+
+
 def registration_policy(job: FederatedJob) -> Document:
     """Return the policy that lets members, or only their hub, reach the aggregator, which checks their tokens."""
     federation = federation_of(job.spec)

@@ -1,16 +1,20 @@
 """The parts of a pod that bring it the job's code.
 
-The command line packs the files of a custom trainer or algorithm into a ConfigMap, which ``spec.code`` names. The
-builder of pods mounts that into the clients and aggregators that import from it.
+The builder of pods mounts an archive's ConfigMap into the clients and aggregators that import from it. Code from Git,
+and code with requirements, comes through the init containers of `code_steps` instead.
 """
 
 from typing import Final
 
-from fedjob_operator._api.resolve import runs_own_code
+from fedjob_operator._api.code import algorithm_code, group_code, needs_preparation
+from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import CodeSpec
+from fedjob_operator._api.status import training_end
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.code_steps import with_code_steps
 from fedjob_operator._core.state.clients import client_group
+from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol._registry.references import ALGORITHM_VARIABLE, PATH_VARIABLE, module_of
 from fedjob_protocol._user_code.settings import ARCHIVE_KEY, ARCHIVE_VARIABLE, DIGEST_VARIABLE
 
@@ -21,12 +25,7 @@ VOLUME: Final = "fedjob-code"
 
 def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
     """Return the code of a client, if it gets any. Evaluator and servers have that of client 0."""
-    code = job.spec.code
-    group = client_group(job, index)
-    if code is None or not runs_own_code(job.spec, group):
-        return None
-    is_for_group = not code.groups or group.name in code.groups  # an empty list means all groups
-    return code if is_for_group else None
+    return group_code(job.spec, client_group(job, index))
 
 
 def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
@@ -43,11 +42,18 @@ def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
 
 def aggregator_code(job: FederatedJob) -> CodeSpec | None:
     """Return the code of the aggregators, if they get any."""
-    code = job.spec.code
-    if code is None or code.fallback:  # a fallback only stands in for a trainer that the image lacks
-        return None
-    has_custom_algorithm = bool(module_of(job.spec.strategy.name))
-    return code if has_custom_algorithm else None
+    code = algorithm_code(job.spec)
+    # A model must be available even if its repository or the index is not, and serving it needs no algorithm.
+    only_serves = is_finished(job.status) or training_end(job.status) or job.spec.aggregator.storage.read_only
+    return None if only_serves and needs_preparation(code) and job.status.code and job.status.code.is_prepared else code
+
+
+def with_code(spec: Document, job: FederatedJob, code: CodeSpec | None, settings: JobSettings) -> Document:
+    """Return a generated spec in which the program gets the code."""
+    if code and needs_preparation(code):
+        return with_code_steps(spec, job, code, settings)
+    (container,) = spec["containers"]
+    return {**spec, "volumes": [*spec["volumes"], *code_volumes(code, container)]}
 
 
 def code_volumes(code: CodeSpec | None, container: Document) -> list[Document]:

@@ -12,6 +12,7 @@ from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.common_metadata import ObjectMetadata
+from fedjob_operator._build.gpu_pods import has_gpus
 from fedjob_operator._build.names import CLIENT_CONTAINER
 from fedjob_operator._build.pod_parts import VISIBLE_GPUS
 from fedjob_operator._core.state.clients import client_group
@@ -37,6 +38,8 @@ def use_cpu_image(
     group = client_group(job, index)
     is_in_template = any("image" in _client_container(source) for source in (settings.template, template))
     if group.image or is_in_template:
+        return
+    if job.spec.code and job.spec.code.requirements and has_gpus(job):  # their lock fits one image
         return
     if group.device is Device.GPU or settings.has_default_devices:
         return

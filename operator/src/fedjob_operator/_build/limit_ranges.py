@@ -7,6 +7,7 @@ The operator applies `within` to its settings before it builds the pods of a nam
 import re
 from collections.abc import Mapping, Sequence
 from fractions import Fraction
+from math import ceil
 from typing import Any, Final
 
 from fedjob_operator._api.settings import JobSettings, ProgramSettings
@@ -30,6 +31,27 @@ def amount(quantity: object) -> Fraction | None:
     return Fraction(number + (exponent or ""))
 
 
+def quantity_of(value: Fraction) -> str:
+    """Return a value as a quantity, in the largest binary unit that divides it, or else in thousandths."""
+    for suffix, power in reversed(_POWERS_OF_1024.items()):
+        if value and value % 1024**power == 0:
+            return f"{value / 1024**power}{suffix}"
+    return str(value) if value.denominator == 1 else f"{ceil(value * 1000)}m"
+
+
+def ceiling(name: str, items: Sequence[Document], limit: object, *, uses_default: bool) -> Fraction | None:
+    """Return the most of a resource that the items of LimitRanges and a container's own limit allow, if they bound it.
+
+    ``uses_default`` means that a container without a limit gets the namespace's.
+    """
+    bounds = _bounds(items, "max", name)
+    if (own := amount(limit)) is not None:
+        bounds.append(own)
+    elif uses_default:
+        bounds += _bounds(items, "default", name)
+    return min(bounds, default=None)
+
+
 def within(settings: JobSettings, limit_ranges: Sequence[Document]) -> JobSettings:
     """Return the settings for a namespace with these LimitRanges, as the API server has stored them."""
     items = [item for limit_range in limit_ranges for item in entries(as_object(limit_range.get("spec")).get("limits"))]
@@ -39,6 +61,7 @@ def within(settings: JobSettings, limit_ranges: Sequence[Document]) -> JobSettin
     defaults = [name for item in items for name in as_object(item.get("default"))]
     update = {
         "has_default_devices": any("/" in name for name in defaults),  # such as nvidia.com/gpu
+        "limit_ranges": tuple(items),
         "client": _allowed_defaults(settings.client, items),
         "aggregator": _allowed_defaults(settings.aggregator, items),
     }

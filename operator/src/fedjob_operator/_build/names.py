@@ -24,6 +24,8 @@ POD_GROUP_LABEL: Final = f"{GROUP}/cohort"
 """Group of pods that a queue admits together."""
 KEY_LABEL: Final = f"{GROUP}/key"
 """Fingerprint of the operator's key that a pod's credentials are derived from."""
+CORRECTION_LABEL: Final = f"{GROUP}/correction"
+"""Number of the job's corrections when a pod was created; absent if there were none."""
 GROUP_LABEL: Final = f"{GROUP}/group"
 SERVER_ROLE: Final = "server"
 """Value of `ROLE_LABEL` of a complete job's model servers, which belong to a Deployment."""
@@ -31,6 +33,10 @@ CLIENT_CONTAINER: Final = "client"
 """Name of the container of clients and evaluators; templates refer to it."""
 AGGREGATOR_CONTAINER: Final = "aggregator"
 RESULTS_CONTAINER: Final = "results"
+CODE_CONTAINER: Final = "code"
+FETCH_CONTAINER: Final = "fedjob-fetch"
+INSTALL_CONTAINER: Final = "fedjob-install"
+"""With the one above: the init containers that prepare a pod's code. Templates may refer to both."""
 TOKEN_KEY: Final = "token"  # noqa: S105 - the key's name
 """Key in Secrets that users read or write."""
 UID_CHARACTERS: Final = 8
@@ -39,7 +45,7 @@ UID_CHARACTERS: Final = 8
 
 def container_name(role: PodRole) -> str:
     """Return the name of the container that runs the program of a role."""
-    names = {PodRole.AGGREGATOR: AGGREGATOR_CONTAINER, PodRole.RESULTS: RESULTS_CONTAINER}
+    names = {PodRole.AGGREGATOR: AGGREGATOR_CONTAINER, PodRole.RESULTS: RESULTS_CONTAINER, PodRole.CODE: CODE_CONTAINER}
     return names.get(role, CLIENT_CONTAINER)
 
 
@@ -110,6 +116,8 @@ def pod_labels(job: FederatedJob, role: PodRole, index: int, ordinal: int) -> di
         INDEX_LABEL: str(index),
         ORDINAL_LABEL: str(ordinal),
     }
+    if job.status.correction:
+        labels[CORRECTION_LABEL] = str(job.status.correction.number)
     group = {GROUP_LABEL: client_group(job, index).name} if role is PodRole.CLIENT else {}
     return job_labels(job) | labels | key_labels(job) | group
 

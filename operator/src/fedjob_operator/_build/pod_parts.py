@@ -15,6 +15,8 @@ from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
     AGGREGATOR_CONTAINER,
     CLIENT_CONTAINER,
+    FETCH_CONTAINER,
+    INSTALL_CONTAINER,
     RESULTS_CONTAINER,
 )
 from fedjob_protocol._codes.routes import METRICS_PORT, READY_PATH
@@ -32,6 +34,10 @@ SCRATCH_SIZE: Final = "1Gi"
 GRACE_SECONDS: Final = 5
 """Time from SIGTERM to SIGKILL. It can be short, since the programs store their state as they go."""
 VISIBLE_GPUS: Final = "NVIDIA_VISIBLE_DEVICES"
+_OUR_CONTAINERS: Final = {
+    "containers": (CLIENT_CONTAINER, AGGREGATOR_CONTAINER, RESULTS_CONTAINER),
+    "initContainers": (FETCH_CONTAINER, INSTALL_CONTAINER),
+}
 
 
 def program_container(
@@ -51,7 +57,7 @@ def program_container(
     for key, value in environment.items():
         variables |= as_variables(key, value)  # a value that is too long for one variable becomes several
     return {
-        "name": name,
+        **restricted_container(name),
         "image": image,
         # With a command, an image that lacks the program fails with a clear message.
         "command": [f"fedjob-{name}"],
@@ -66,6 +72,18 @@ def program_container(
         "startupProbe": http_probe(
             READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=3600
         ),
+        "volumeMounts": [
+            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a volume of the pod's own
+            {"name": "home", "mountPath": "/home/fedjob"},
+            {"name": "shm", "mountPath": "/dev/shm"},  # noqa: S108 - a volume of the pod's own
+        ],
+    }
+
+
+def restricted_container(name: str) -> Document:
+    """Return the fields that all our containers share."""
+    return {
+        "name": name,
         "securityContext": {
             "allowPrivilegeEscalation": False,
             "readOnlyRootFilesystem": True,
@@ -74,11 +92,6 @@ def program_container(
         "terminationMessagePath": TERMINATION_LOG,
         # The end of the log replaces the reason of a program that could not write it.
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": [
-            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a volume of the pod's own
-            {"name": "home", "mountPath": "/home/fedjob"},
-            {"name": "shm", "mountPath": "/dev/shm"},  # noqa: S108 - a volume of the pod's own
-        ],
     }
 
 
@@ -119,11 +132,11 @@ def templated(spec: Document, template: Mapping[str, Any] | None, settings: JobS
     generated_container = spec["containers"][0]
     restart_policy = spec["restartPolicy"]
     # Only our own values are escaped: those of templates may refer to other variables.
-    generated_container["env"] = [_literal(variable) for variable in generated_container["env"]]
+    generated_container["env"] = [literal(variable) for variable in generated_container["env"]]
     generated_container["env"].append(
         {"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}
     )
-    templates = _chart_template(generated_container["name"], settings), template or {}
+    templates = _chart_template(spec, settings), template or {}
     give_way(spec, templates)  # removes the defaults that contradict them
     pod: Document = reduce(merged, templates, {"spec": spec})
     spec = _checked_object(pod.get("spec"), "template.spec")
@@ -156,19 +169,23 @@ def _checked_object(value: object, path: str) -> Document:
     return value
 
 
-def _literal(variable: Document) -> Document:
+def literal(variable: Document) -> Document:
     """Escape a value, in which the kubelet would replace ``$(NAME)`` by a variable and ``$$`` by ``$``."""
     return {**variable, "value": variable["value"].replace("$", "$$")} if "value" in variable else variable
 
 
-def _chart_template(container: str, settings: JobSettings) -> Document:
-    """Return the template of all jobs, without the containers of the other programs."""
+def _chart_template(generated: Document, settings: JobSettings) -> Document:
+    """Return the template of all jobs, without those of our containers that the generated pod does not have."""
     template = dict(settings.template)
-    spec: Any = template.get("spec")
-    if isinstance(spec, dict) and isinstance(spec.get("containers"), list):
-        others = [name for name in (CLIENT_CONTAINER, AGGREGATOR_CONTAINER, RESULTS_CONTAINER) if name != container]
-        containers = [item for item in spec["containers"] if as_object(item).get("name") not in others]
-        template["spec"] = {**spec, "containers": containers}
+    for kind, ours in _OUR_CONTAINERS.items():
+        spec: Any = template.get("spec")
+        if isinstance(spec, dict) and isinstance(spec.get(kind), list):
+            present = [container["name"] for container in generated.get(kind, ())]
+            others = [name for name in ours if name not in present]
+            template["spec"] = {
+                **spec,
+                kind: [item for item in spec[kind] if as_object(item).get("name") not in others],
+            }
     return template
 
 

@@ -12,19 +12,23 @@ from collections.abc import Mapping
 from signal import SIGTERM
 from typing import Any, Final
 
+from fedjob_operator._api.code import groups_with_code
+from fedjob_operator._api.data_claims import CLAIM_FOLDER
 from fedjob_operator._api.resolve import federation_of, has_tls
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.spec import INIT_FOLDER
+from fedjob_operator._api.spec import INIT_FOLDER, ClientGroup, Evaluation
 from fedjob_operator._api.status import Images, Serving
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
 from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator._build.claims import STATE_VOLUME, client_claims
-from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, code_volumes
+from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, with_code
+from fedjob_operator._build.code_steps import as_preparation, complete_steps
 from fedjob_operator._build.config import client_config, ledger_variables, server_config
 from fedjob_operator._build.cpu_image import use_cpu_image
 from fedjob_operator._build.disruption import spreading
+from fedjob_operator._build.gpu_pods import claims_devices, gpu_image, gpus_in, with_room_for_gpus
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
     AGGREGATOR_CONTAINER,
@@ -59,14 +63,15 @@ from fedjob_operator._build.state_volume import with_state_volume
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.client_state import STATE_FOLDER
-from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
+from fedjob_operator._core.state.clients import client_group, external_groups, needs_evaluator, pod_name
 from fedjob_operator._core.state.gpus import GPU_RESOURCE, gpu_limits, gpus_of
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
+from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._runtime.gpus import gpus_variable
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, gpus_variable
 from fedjob_protocol._user_code.settings import ConfigWithCode
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
@@ -80,6 +85,7 @@ MEMBERS_FOLDER: Final = "/members"
 """Mount path of the Secrets with the tokens of members."""
 DATA_FOLDER: Final = "/data"
 """Mount path of the aggregator's volume."""
+_CLAIM_VOLUME: Final = "fedjob-data"
 
 
 def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
@@ -89,29 +95,13 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         ValueError: The spec has values that no client accepts, or a template is invalid or requests something that the
             settings do not allow.
     """
-    if action.role is PodRole.AGGREGATOR:
-        body = _aggregator(job, action.index, settings)
-        template = job.spec.aggregator.template
-        annotations = {READER_SECRET_ANNOTATION: secret_name(job, READER_SECRET)}
-    elif action.role is PodRole.RESULTS:
-        assert job.spec.results is not None
-        body = results_pod_spec(job, action.aggregator_url, settings)
-        template = job.spec.results.template
-        annotations = {}
+    if action.role is PodRole.CODE:
+        pod = _templated_pod(job, _first_with_code(job), settings)
+        pod["spec"] = as_preparation(pod["spec"])
     else:
-        section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
-        _check_gpus(section.gpus, section.template or {})
-        body = _client(job, action, settings, gpus=section.gpus)
-        template = section.template
-        annotations = {}
-        gpu_variables = gpus_variable(section.gpus or gpus_of(template))
-        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in gpu_variables.items()]
-    # The operator replaces clients itself; an aggregator also serves the model without an operator.
-    body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
-    pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
-    if action.role in (PodRole.CLIENT, PodRole.EVALUATOR):
-        claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
-        pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
+        pod = _templated_pod(job, action, settings)
+    is_aggregator = action.role is PodRole.AGGREGATOR
+    annotations = {READER_SECRET_ANNOTATION: secret_name(job, READER_SECRET)} if is_aggregator else {}
     # Templates cannot change the identity and the owner of a pod.
     template_metadata = as_object(pod.get("metadata"))
     name = pod_name(job.metadata.name, action.role, action.index, action.ordinal)
@@ -129,6 +119,50 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     return pod
 
 
+def _templated_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
+    """Return the spec of a pod, with the metadata of its templates."""
+    if action.role is PodRole.AGGREGATOR:
+        body = _aggregator(job, action.index, settings)
+        template = job.spec.aggregator.template
+    elif action.role is PodRole.RESULTS:
+        assert job.spec.results is not None
+        body = results_pod_spec(job, action.aggregator_url, settings)
+        template = job.spec.results.template
+    else:
+        section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
+        _check_gpus(section.gpus, section.template or {})
+        body = _client(job, action, settings, section)
+        template = section.template
+        gpu_variables = _gpu_variables(job, client_group(job, action.index), section)
+        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in gpu_variables.items()]
+    # The operator replaces clients itself; an aggregator also serves the model without an operator.
+    body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
+    pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
+    if action.role in (PodRole.CLIENT, PodRole.EVALUATOR):
+        claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
+        pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
+    return pod
+
+
+def _first_with_code(job: FederatedJob) -> CreatePod:
+    """Return the creation of the first pod that gets the job's code."""
+    names = [group.name for group in groups_with_code(job.spec)]
+    for entry in job.status.layout:
+        if entry.group in names and entry.count:
+            return CreatePod(role=PodRole.CLIENT, index=entry.first, ordinal=0)
+    return CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0)
+
+
+def _gpu_variables(job: FederatedJob, group: ClientGroup, section: ClientGroup | Evaluation) -> dict[str, str]:
+    """Return the environment that tells a client its GPUs. Only it can count those of a claim."""
+    count = section.gpus or gpus_of(section.template)
+    # The client in an image of the user's own may be too old to count.
+    can_count = group.image is None and job.status.images is not None and job.status.images.client_gpu is not None
+    if not count and can_count and claims_devices(section.template):
+        return {GPUS_VARIABLE: ALL_VISIBLE}
+    return gpus_variable(count)
+
+
 def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings) -> Document:
     """Return the Deployment of the job's model servers: program, image, trainer and template of the evaluator.
 
@@ -144,8 +178,8 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
     first_client = 0  # like the evaluator, they have its trainer and code
-    volumes = code_volumes(code_of(job, first_client), container)
-    body = _client_spec(job, first_client, container, volumes, settings)
+    section = job.spec.evaluation if needs_evaluator(job) else client_group(job, first_client)
+    body = _client_spec(job, first_client, container, _data_volumes(job, section, container), settings)
     body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     template_metadata = as_object(pod.get("metadata"))
@@ -199,6 +233,7 @@ def _with_templates(
         secret = {"secretRef": {"name": store_secret}}
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
     use_cpu_image(job, index, pod, template, settings)
+    complete_steps(pod["spec"], container, settings)
     check_allowed(pod, job.metadata.namespace, settings)
     return pod
 
@@ -228,7 +263,7 @@ def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
         raise ValueError(f"it sets {name}: {value}, but gpus is {gpus}; remove one of them")
 
 
-def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
+def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, section: ClientGroup | Evaluation) -> Document:
     continues_earlier_job = job.status.volume is not None
     init_from = job.spec.model.init_from
     model_file = None
@@ -236,9 +271,9 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         model_file = init_from.claim.mounted_path if init_from.claim else init_from.file
     config = client_config(job, role=action.role, index=action.index, model_file=model_file, as_host=True)
     resources = settings.client.resources
-    if gpus:  # a request of an extended resource has to equal its limit
+    if gpus := section.gpus:  # a request of an extended resource has to equal its limit
         resources = merged(resources, {kind: {GPU_RESOURCE: str(gpus)} for kind in ("limits", "requests")})
-    container = _client_container(job, config, resources, settings)
+    container = _client_container(job, config, resources, settings, gpus=gpus_in(section))
     # A stopped client must not exit with 0. The kubelet would drop its reason for the stop, and Kueue only accepts
     # replacements for failed pods.
     container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
@@ -257,14 +292,15 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         is_first = action.ordinal == 0 or action.follows_refusals  # or nodes have refused all earlier pods
         variables = ledger_variables(job, is_first_pod=is_first and not continues_earlier_job)
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
-    volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
-    return _client_spec(job, action.index, container, volumes, settings)
+    volumes += _initial_model_volumes(job, container) + _data_volumes(job, section, container)
+    spec = _client_spec(job, action.index, container, volumes, settings)
+    return with_room_for_gpus(spec, job, gpus_in(section), settings)
 
 
 def _client_spec(
     job: FederatedJob, index: int, container: Document, volumes: list[Document], settings: JobSettings
 ) -> Document:
-    spec = pod_spec(container, volumes, settings)
+    spec = with_code(pod_spec(container, volumes, settings), job, code_of(job, index), settings)
     return _trainer_rules(job, index).client_pod(spec)
 
 
@@ -282,8 +318,17 @@ def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Docum
     return [{"name": "init", "persistentVolumeClaim": {"claimName": claim.name, "readOnly": True}}]
 
 
+def _data_volumes(job: FederatedJob, section: ClientGroup | Evaluation, container: Document) -> list[Document]:
+    """Return the volume of ``data.claimName``, if a pod has one, and mount it into a container."""
+    claim = effective_data(job.spec.data, section.data).claim_name
+    if claim is None:
+        return []
+    container["volumeMounts"].append({"name": _CLAIM_VOLUME, "mountPath": CLAIM_FOLDER, "readOnly": True})
+    return [{"name": _CLAIM_VOLUME, "persistentVolumeClaim": {"claimName": claim, "readOnly": True}}]
+
+
 def _client_container(
-    job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
+    job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings, *, gpus: int = 0
 ) -> Document:
     images = job.status.images or Images()
     code = code_of(job, config.index)
@@ -291,14 +336,15 @@ def _client_container(
     default_image = images.client or settings.client.image
     if needs_torch and images.client_torch:
         default_image = images.client_torch
+    # The evaluator's index is 0, so it has the image of that client's group.
+    group = client_group(job, config.index)
     if code and not code.fallback:  # a client that is too old to unpack code refuses this field
         config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
     # that hang.
     return program_container(
         name=CLIENT_CONTAINER,
-        # The evaluator's index is 0, so it has the image of that client's group.
-        image=client_group(job, config.index).image or default_image,
+        image=group.image or gpu_image(job, group, gpus) or default_image,
         port=CLIENT_PORT,
         resources=resources,
         environment={
@@ -335,10 +381,9 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name(job, index)}}]
     if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
         volumes += _initial_model_volumes(job, container)
-    volumes += code_volumes(aggregator_code(job), container)
     if external and not federation_of(job.spec):
         volumes += _registration_tokens(job, container)
-    spec = pod_spec(container, volumes, settings)
+    spec = with_code(pod_spec(container, volumes, settings), job, aggregator_code(job), settings)
     if has_standbys:
         spec |= spreading(job, PodRole.AGGREGATOR, settings.template, job.spec.aggregator.template)
     return spec

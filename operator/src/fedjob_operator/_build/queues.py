@@ -2,7 +2,8 @@
 
 In a queue, clients and evaluator are one group that is admitted as a whole. With ``clientPods: PerRound``, pods are
 admitted one by one, as they never all exist at the same time. The aggregator is in no queue: it serves the model after
-the other pods are gone, and would keep the quota of the group until then. Nor is the pod that delivers results.
+the other pods are gone, and would keep the quota of the group until then. Nor are the short-lived pods that prepare the
+code or deliver results.
 """
 
 from math import ceil
@@ -29,7 +30,7 @@ until others replace them."""
 def queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str], dict[str, str]]:
     """Return the labels and annotations of a pod whose job is in a queue."""
     job_labels = job.metadata.labels
-    if action.role in (PodRole.AGGREGATOR, PodRole.RESULTS) or QUEUE_LABEL not in job_labels:
+    if action.role in (PodRole.AGGREGATOR, PodRole.RESULTS, PodRole.CODE) or QUEUE_LABEL not in job_labels:
         return {}, {}
     labels = {name: job_labels[name] for name in (QUEUE_LABEL, PRIORITY_LABEL) if name in job_labels}
     if not is_admitted_together(job):

@@ -7,7 +7,7 @@ Each part of the decision gets a `Context` with the job, the observations and th
 status and the actions, or ``None`` if it has no reason to hold the job up. The parts nest in this order:
 
 1. `_decide_job`: a finished job only cleans up, and serves its model.
-2. `_decide_unfinished`: accept the spec, suspend or resume, and wait for the sites of a federation.
+2. `_decide_unfinished`: accept the spec, prepare the code, suspend or resume, and wait for the sites of a federation.
 3. `_train`: create and replace pods. After the last round, `_deliver` takes its place until the results are written.
 4. `_advance`: check the aggregator, and drive the current round.
 5. `_between_rounds`: complete the job, or write the intent of the next round: its number and its participants.
@@ -35,11 +35,11 @@ from fedjob_operator._core.lifecycle.acceptance import (
     as_accepted,
     check_pods,
     contradiction,
-    judged,
     spec_drift,
     status_error,
 )
 from fedjob_operator._core.lifecycle.continuation import begin_continuation, replay
+from fedjob_operator._core.lifecycle.corrections import follow_correction
 from fedjob_operator._core.lifecycle.delivery import (
     as_complete,
     check_destination,
@@ -58,6 +58,7 @@ from fedjob_operator._core.lifecycle.failures import (
     waits_in_vain,
 )
 from fedjob_operator._core.lifecycle.finished import look_after, notify_members, wind_up, with_resume_hint
+from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.lifecycle.spec_record import with_spec_record
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
@@ -81,6 +82,7 @@ from fedjob_operator._core.state.conditions import (
     finish,
     is_finished,
     is_suspended,
+    judged,
     refusing_members,
 )
 from fedjob_operator._core.state.context import LOCAL, Context, Platform, Step
@@ -192,6 +194,10 @@ def _decide_unfinished(context: Context) -> Step:
         return _await_correction(context, problem)
     if is_suspended(status):
         return check_pods(context) or resume(context, accepted(context))
+    if restarting := follow_correction(context):
+        return restarting
+    if context.platform.has_containers and (preparing := prepare_code(context, job)):
+        return preparing
     context = _with_acceptance(context)
     if edited := follow_destination(context):
         return edited

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import algorithm_title, scripts_of, traits
+from fedjob_operator._api.resolve import algorithm_title, evaluation_modes, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.types import dump
+from fedjob_operator._api.types import EvaluationMode, dump
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.references import is_script
 
@@ -55,6 +55,16 @@ def script_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem(f"{path}.trainer", f"{cause}; use another strategy, or a TorchTrainer")
     if scripts:
         yield from _training_problems(spec)
+
+
+def evaluator_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield an evaluator that would run the first group's ranks without their GPUs, where NCCL cannot start."""
+    group = spec.client_groups[0]
+    ranks = group.torchrun_processes or 0
+    has_evaluator = EvaluationMode.EVALUATOR in evaluation_modes(spec)
+    if has_evaluator and group.gpus and spec.evaluation.gpus < ranks:
+        cause = f"{spec.evaluation.gpus}, but the evaluator runs the script of {group.name} with {ranks} processes"
+        yield Problem("spec.evaluation.gpus", f"{cause}; set it to {ranks}, or set spec.evaluation.modes to [Clients]")
 
 
 def _training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

@@ -585,7 +585,7 @@ TRAITS: Final[Mapping[str, Traits]] = {
     "TrimmedMean": Traits(has_site_code=False, reads_each_site=True),
 }
 MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
-    "cnn": ModelTraits(takes_images=True),
+    "cnn": ModelTraits(takes_images=True, gpu_library="torch"),
     "cox": ModelTraits(
         title="Cox regression",
         outcome=Outcome.SURVIVAL,
@@ -605,6 +605,7 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
         learning_rate=0.01,
         is_regression=True,
         has_example_gradients=True,
+        gpu_library="numba",
     ),
     "logistic": ModelTraits(
         title="Logistic regression",
@@ -613,8 +614,9 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
         predictor="log odds",
         is_regression=True,
         has_example_gradients=True,
+        gpu_library="numba",
     ),
-    "mlp": ModelTraits(has_example_gradients=True),
+    "mlp": ModelTraits(has_example_gradients=True, gpu_library="torch"),
     "none": ModelTraits(outcome=Outcome.NONE),
     "poisson": ModelTraits(
         title="Poisson regression",
@@ -625,7 +627,7 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
         learning_rate=0.01,
         is_regression=True,
     ),
-    "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
+    "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True, gpu_library="numba"),
     "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
     "trees": ModelTraits(
         title="Gradient-boosted trees",

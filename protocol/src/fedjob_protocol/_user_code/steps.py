@@ -15,13 +15,13 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
 from fedjob_protocol._runtime.long_variables import long_variable
 from fedjob_protocol._runtime.process import leave_termination, log_to_stderr
 from fedjob_protocol._user_code.errors import CodeError, quoted
 from fedjob_protocol._user_code.folder import write_archive
 from fedjob_protocol._user_code.git import fetch
 from fedjob_protocol._user_code.git_access import pod_access
-from fedjob_protocol._user_code.packages.activation import PACKAGES_VARIABLE
 from fedjob_protocol._user_code.packages.installer import Installer
 from fedjob_protocol._user_code.packages.lock import lock_digest, log_line
 from fedjob_protocol._user_code.preparation import TASK_VARIABLE, CodeTask, Receipt, files_in

@@ -147,7 +147,7 @@ def doctor_command(is_strict: bool, cluster: "Cluster") -> None:
 @TARGET
 @click.option(
     "--role",
-    type=click.Choice(["client", "aggregator", "evaluator", "server", "results"]),
+    type=click.Choice(["client", "aggregator", "evaluator", "server", "results", "code"]),
     help="Show only the logs of programs with this role.",
 )
 @click.option("--index", type=click.IntRange(0), help="Show only the client or aggregator with this index.")

@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 
 async def settings_in(api: KubeClient, namespace: str, settings: JobSettings) -> JobSettings:
     """Return the settings for the pods of a namespace. Raises `ApiUnavailableError`."""
-    has_default_resources = bool(settings.client.resources or settings.aggregator.resources)
+    has_default_resources = bool(settings.client.resources or settings.aggregator.resources or settings.gpu)
     if not has_default_resources:
         return settings
     try:

@@ -12,8 +12,9 @@ from fedjob_operator._adapters.kube.pod_view import one_line
 from fedjob_operator._api.status import MAX_LOG
 from fedjob_operator._build.names import container_name
 from fedjob_operator._core.state.clients import pod_name
-from fedjob_operator._core.state.observed import PodLog, PodView
+from fedjob_operator._core.state.observed import PodLog, PodRole, PodView
 from fedjob_operator._ports import CallError
+from fedjob_protocol._user_code.packages.lock import MAX_LOCK
 from fedjob_protocol.wire import printable_lines
 
 LIMITS: Final = {"tailLines": "200", "limitBytes": str(8 << 20)}
@@ -41,6 +42,7 @@ async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
     url = f"{login.server}{PODS.path(job.namespace, name)}/log"
     query = {"container": logged_container(pod), **LIMITS}
     tail = b""
+    most = MAX_LOG + 2 * MAX_LOCK if pod.role is PodRole.CODE else MAX_LOG  # that log ends with the lock
     try:
         async with (
             asyncio.timeout(TRY_SECONDS),
@@ -48,7 +50,7 @@ async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
             session.get(url, params=query, allow_redirects=False) as response,
         ):
             async for block in response.content.iter_any():
-                tail = (tail + block)[-MAX_LOG:]
+                tail = (tail + block)[-most:]
     except (aiohttp.ClientError, OSError) as error:
         raise CallError(f"{type(error).__name__}: {error}") from error
     text = tail.decode(errors="replace")

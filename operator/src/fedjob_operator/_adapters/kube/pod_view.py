@@ -19,6 +19,9 @@ from fedjob_operator._adapters.kube.stops import LOST_CONTAINER, disruption_of, 
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import INDEX_LABEL, ROLE_LABEL, TLS_LABEL
 from fedjob_operator._build.names import (
+    CORRECTION_LABEL,
+    FETCH_CONTAINER,
+    INSTALL_CONTAINER,
     KEY_LABEL,
     ORDINAL_LABEL,
     POD_GROUP_LABEL,
@@ -31,6 +34,7 @@ from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
 from fedjob_protocol._federation.routes import ADMIN_PORT
 from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol._runtime.process import EXIT_USAGE
+from fedjob_protocol._user_code.preparation import STEPS_MODULE
 from fedjob_protocol.wire import printable
 
 MAX_INDEX: Final = 1_000_000
@@ -66,8 +70,12 @@ _CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|C
 _NO_CONFIG: Final = re.compile(r"""(secret|configmap)s? "[^"]*" not found|couldn't find key """)
 _TOO_OLD: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
-    message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
+    message="the client in this image cannot take the job's code; rebuild the image on the current client image, or "
     "submit with --no-code",
+)
+_CANNOT_INSTALL: Final = Cause(
+    reason=Reason.PROTOCOL_MISMATCH,
+    message="the python of this image has no fedjob that can install requirements; rebuild it on the current image",
 )
 _WITHOUT_TLS: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
@@ -188,6 +196,7 @@ def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodVie
         failed_sidecar=text(pod.ended_sidecar().get("name")) or None,
         pod_group=_number(label(document, POD_GROUP_LABEL), most=MAX_POD_GROUP),
         key_id=label(document, KEY_LABEL) or None,
+        correction=_number(label(document, CORRECTION_LABEL)) or 0,
         gpus_held=gpus_of(document) if holds_gpus else 0,
     )
 
@@ -429,7 +438,11 @@ def _end(pod: _Pod) -> Cause:
 
 def _added_exit(pod: _Pod, container: Document, terminated: Document) -> Cause:
     """Return why an init container or a sidecar ended."""
-    cause = _exit_of(terminated, container=text(container.get("name")))
+    name = text(container.get("name"))
+    is_code_step = name in (FETCH_CONTAINER, INSTALL_CONTAINER)
+    if is_code_step and (reported := _reported(text(terminated.get("message")))):
+        return reported
+    cause = _exit_of(terminated, container=name)
     reason = Reason.INIT_CONTAINER_FAILED if pod.is_init(container) else Reason.SIDECAR_FAILED
     return cause if cause.reason is Reason.OOM_KILLED or cause.is_disruption else replace(cause, reason=reason)
 
@@ -460,9 +473,8 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         return Cause(reason=Reason.OOM_KILLED, message=cause).during(message)
     if _CANNOT_START.match(reason):
         return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
-    if is_program and (reported := Cause.reported(message)):
-        is_too_old = reported.reason is Reason.INVALID_SPEC and "needsCode" in reported.message
-        return _TOO_OLD if is_too_old else Cause(reason=reported.reason, message=one_line(reported.message))
+    if is_program and (reported := _reported(message)):
+        return reported
     end = Cause.with_code(code)
     if is_program and code in _ASKED_TO_STOP:
         return _ASKED_TO_STOP[code]
@@ -476,6 +488,14 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     # Without a termination message this is the end of the log, whose last line is the most useful one.
     _, _, last_line = message.strip().rpartition("\n")
     return Cause(reason=end.reason, message=prefix + _joined(end.message, one_line(last_line, 256)))
+
+
+def _reported(message: str) -> Cause | None:
+    """Return the cause that one of our programs has left, or that its image is too old for the job's code."""
+    if reported := Cause.reported(message):
+        is_too_old = reported.reason is Reason.INVALID_SPEC and "needsCode" in reported.message
+        return _TOO_OLD if is_too_old else Cause(reason=reported.reason, message=one_line(reported.message))
+    return _CANNOT_INSTALL if STEPS_MODULE in message and "No module named" in message else None
 
 
 def _joined(first: str, rest: str) -> str:

@@ -16,6 +16,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from fedjob_operator._adapters.kube.client import KubeClient
+from fedjob_operator._adapters.kube.data_claims import claim_problem
 from fedjob_operator._adapters.kube.documents import (
     CLAIMS,
     DEPLOYMENTS,
@@ -37,6 +38,7 @@ from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import pod_uid
 from fedjob_operator._adapters.kube.quotas import unmet_quota
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
+from fedjob_operator._api.code import needs_preparation
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.results import destination_of
@@ -51,6 +53,7 @@ from fedjob_operator._build.access import (
     origin_policy,
     pod_secret,
     pod_secret_name,
+    preparation_policy,
     registration_policy,
     server_policy,
     token_secret,
@@ -209,6 +212,8 @@ class KubePods:
         problem = unmet_quota(refusals) or next(iter(refusals), None)
         problem = problem or await shape_problem(self.api, job, settings)
         check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
+        if not problem and (unusable := await self._claim_problem(job)):
+            return replace(check, problem=unusable[:MAX_MESSAGE], reason=Reason.DATA_CLAIM_UNUSABLE)
         is_new = not job.status.volume and not job.status.start_time
         if problem or not is_new:
             return check
@@ -218,6 +223,12 @@ class KubePods:
             return replace(check, problem=str(error)[:MAX_MESSAGE], reason=error.reason)
         except ApiError as error:
             raise CallError(f"cannot look for a kept volume: {error}", code=Reason.VOLUME_UNAVAILABLE) from error
+
+    async def _claim_problem(self, job: FederatedJob) -> str | None:
+        try:
+            return await claim_problem(self.api, job)
+        except ApiError as error:
+            raise CallError(f"cannot read the claims of the data: {error}", code=Reason.VOLUME_UNAVAILABLE) from error
 
     async def _dry_run(self, job: FederatedJob, where: str, action: CreatePod, settings: JobSettings) -> str | None:
         try:
@@ -236,6 +247,8 @@ class KubePods:
 
     def _needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> list[tuple[Kind, Document]]:
         """Return the objects that a pod needs."""
+        if action.role is PodRole.CODE:  # the other objects depend on a spec that may still change
+            return [(POLICIES, preparation_policy(job, self.settings.network))] if self.settings.network else []
         documents: list[tuple[Kind, Document]] = [(SERVICES, aggregator_service(job))]
         # Build the Secret only if needed, since it may have thousands of keys.
         if (SECRETS, pod_secret_name(job, action.role, action.index)) not in self._created:
@@ -314,6 +327,8 @@ def _samples(job: FederatedJob) -> list[tuple[str, CreatePod]]:
     if needs_evaluator(job):
         action = CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)
         samples.append((_field("spec.evaluation", spec.evaluation), action))
+    if needs_preparation(spec.code):
+        samples.append(("spec.code", CreatePod(role=PodRole.CODE, index=0, ordinal=0)))
     if destination_of(job.spec, on_cluster=True):
         samples.append((_field("spec.results", spec.results), CreatePod(role=PodRole.RESULTS, index=0, ordinal=0)))
     return samples

@@ -94,6 +94,7 @@ class Volumes:
             spec=recorded_spec(job.spec),
             layout=status.layout,
             columns=status.columns,
+            code=status.code,
             late_indices=status.clients.late_indices,
         )
         for claim in await self._existing(names):

@@ -19,9 +19,10 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, Startup, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import rules_of
 from fedjob_operator._core.federation.admission import hold
 from fedjob_operator._core.lifecycle.continuation import with_record
+from fedjob_operator._core.lifecycle.images import images_of
+from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.scheduling.startup import (
     begin_startup,
     suspending,
@@ -32,7 +33,7 @@ from fedjob_operator._core.state.clients import client_indices
 from fedjob_operator._core.state.conditions import (
     failed,
     is_finished,
-    set_condition,
+    judged,
     without_pods,
 )
 from fedjob_operator._core.state.context import Context, Platform, Step
@@ -44,6 +45,7 @@ from fedjob_operator._validation.federation import unapprovable
 from fedjob_operator._validation.parameters import training_problems
 from fedjob_operator._validation.privacy import dropped_privacy, privacy_problems
 from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_operator._validation.scripts import evaluator_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -55,7 +57,19 @@ MAX_ORDINAL: Final = 900_000
 """Largest plausible number of a client's pods; the label with it has few digits."""
 _MAX_PROBLEMS: Final = 5
 """Maximum number of problems in a message."""
-_MANIFEST_FAULTS: Final = frozenset({Reason.INVALID_SPEC, Reason.INVALID_POD_TEMPLATE})
+_MANIFEST_FAULTS: Final = frozenset(
+    {
+        Reason.INVALID_SPEC,
+        Reason.INVALID_POD_TEMPLATE,
+        Reason.PROTOCOL_MISMATCH,
+        Reason.REPOSITORY_UNREACHABLE,
+        Reason.REPOSITORY_ACCESS_DENIED,
+        Reason.COMMIT_NOT_FOUND,
+        Reason.INVALID_CODE,
+        Reason.INVALID_REQUIREMENTS,
+        Reason.CANNOT_INSTALL_PACKAGES,
+    }
+)
 
 
 def accept(context: Context) -> Step:
@@ -116,7 +130,10 @@ def _try_to_accept(context: Context) -> Step:
         return _list_sites(context)
     if not context.spec.suspend and (waiting := check_pods(context)):
         return waiting
-    context = replace(context, job=as_accepted(context.job, context.platform))
+    job = as_accepted(context.job, context.platform)
+    if not context.spec.suspend and context.platform.has_containers and (preparing := prepare_code(context, job)):
+        return preparing
+    context = replace(context, job=job)
     status = without_pods(context, accepted(context), Reason.STARTING, "no pod has been created yet")
     if context.spec.suspend:
         return Step(status=suspending(context, status))
@@ -146,13 +163,7 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     lacks_images = platform.images is not None and status.images is None
     if status.layout and not lacks_images:
         return job
-    images = platform.images
-    torch = platform.jobs.client_torch
-    needs_torch = (job.spec.code and job.spec.code.torch) or rules_of(job.spec).uses_torch
-    if images and torch and needs_torch:
-        images = images.model_copy(update={"client_torch": torch.image})
-        if torch_cpu := platform.jobs.client_torch_cpu:
-            images = images.model_copy(update={"client_torch_cpu": torch_cpu.image})
+    images = images_of(job.spec, platform.images, platform.jobs) if platform.images else None
     update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
     if lacks_images and keeps_sealed_updates(job.spec):  # clients get claims for their updates in secure aggregation
         update["keeps_sealed_updates"] = True
@@ -187,14 +198,6 @@ def accepted(context: Context) -> FederatedJobStatus:
     """Return the status with its Accepted condition true."""
     message = f"{num_clients(context.spec)} clients, {context.spec.rounds} rounds"
     return judged(context, Reason.ACCEPTED, message)
-
-
-def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
-    """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
-    kind = ConditionType.ACCEPTED
-    generation = context.job.metadata.generation
-    holds = reason is Reason.ACCEPTED
-    return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
 
 
 def spec_drift(context: Context) -> str | None:
@@ -245,7 +248,9 @@ def _spec_problems(context: Context) -> list[Problem]:
     if problems := [*_dropped_privacy(context), *spec_problems(spec)]:
         return problems
     if context.platform.has_containers:
-        return unsupported_on_cluster(spec)
+        images = as_accepted(context.job, context.platform).status.images
+        expects_gpus_to_train = images is not None and images.client_gpu is not None
+        return [*unsupported_on_cluster(spec), *(evaluator_problems(spec) if expects_gpus_to_train else ())]
     if needs_hub(context.job):  # `fedjob run` has checked the other rules, but these need the list of sites
         problems = [*table_problems(spec), *unapprovable(spec, on_cluster=False)]
     return [*problems, *training_problems(spec), *privacy_problems(spec)]

@@ -40,9 +40,8 @@ def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJo
         federation = status.federation.name
     if federation and record.sites:
         status = with_sites(status, federation, record.sites)
-    return status.model_copy(
-        update={"volume": record.volume, "layout": layout, "columns": record.columns, "clients": clients}
-    )
+    update = {"volume": record.volume, "layout": layout, "columns": record.columns, "clients": clients}
+    return status.model_copy(update={**update, "code": record.code})
 
 
 def replay(context: Context, volume: KeptVolume) -> Step:

@@ -16,7 +16,6 @@ from datetime import datetime
 
 from fedjob_operator._api.results import destination_of, folder_text, located, receipt
 from fedjob_operator._api.status import (
-    MAX_RESULTS_ORDINAL,
     FederatedJobStatus,
     ResultsStatus,
     Startup,
@@ -25,13 +24,13 @@ from fedjob_operator._api.status import (
 )
 from fedjob_operator._api.types import ConditionType, ResultsState
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.lifecycle.task_pods import TaskPod, next_ordinal
 from fedjob_operator._core.scheduling.pods import release_pods
 from fedjob_operator._core.scheduling.startup import begin_startup
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.conditions import describe, failed, finish, progressing, without_pods
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.inventory import creation_reason, is_unreachable, unreachable_at
-from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView, after
+from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodRole, after
 from fedjob_protocol._codes.reasons import HEALTHY, NO_ROOM, Reason
 
 
@@ -49,7 +48,7 @@ def follow_destination(context: Context) -> Step | None:
     if known and known.spec_digest == results.spec_digest:
         return None
     if known:
-        results = results.model_copy(update={"ordinal": _next_ordinal(known)})
+        results = results.model_copy(update={"ordinal": next_ordinal(known.ordinal)})
     if end:
         results = results.model_copy(update={"state": ResultsState.WRITING, "training_end": end})
     elif status.start_time is not None:  # a test would have to interrupt the training
@@ -126,51 +125,37 @@ def as_complete(job: FederatedJob) -> FederatedJob:
 def without_writer(context: Context) -> Context:
     """Hide the current writer from the parts of the decision that delete every pod without a slot."""
     results = context.status.results
-    writer = _writer(context, results) if results else None
-    pods = tuple(pod for pod in context.seen.pods if pod is not writer)
-    return replace(context, seen=replace(context.seen, pods=pods))
+    return _writer(context, results).hidden() if results else context
 
 
 def _run_writer(context: Context, step: Step, results: ResultsStatus, aggregator_url: str | None = None) -> Step:
     """Return the step that also creates the writer, or gives up one that has ended without its receipt."""
-    pod = _writer(context, results)
+    writer = _writer(context, results, aggregator_url)
+    pod = writer.ended
     if pod is None:
-        if results.retry_at and context.now < results.retry_at:
-            return step.waking(results.retry_at)
-        return step.acting(replace(_creation(results), aggregator_url=aggregator_url))
-    has_ended = pod.phase is PodPhase.EXITED or pod.is_kept or is_unreachable(pod, context.now)
-    if not has_ended:
-        return step.waking(unreachable_at(pod))
+        return writer.running(step, results.retry_at)
     retry_at = after(context.now, context.platform.retry_pause(results.failures))
-    update: dict[str, object] = {"ordinal": _next_ordinal(results), "retry_at": retry_at}
+    update: dict[str, object] = {"ordinal": next_ordinal(results.ordinal), "retry_at": retry_at}
     if pod.exit and not pod.exit.is_disruption:
         update |= {"failures": results.failures + 1, "problem": _described(pod.exit)[:MAX_MESSAGE]}
     return replace(step, status=_with_results(step.status, results.model_copy(update=update)))
 
 
-def _writer(context: Context, results: ResultsStatus) -> PodView | None:
-    writers = (pod for pod in context.seen.pods if pod.role is PodRole.RESULTS)
-    return next((pod for pod in writers if pod.ordinal == results.ordinal), None)
-
-
-def _creation(results: ResultsStatus) -> CreatePod:
-    return CreatePod(role=PodRole.RESULTS, index=0, ordinal=results.ordinal)
+def _writer(context: Context, results: ResultsStatus, aggregator_url: str | None = None) -> TaskPod:
+    return TaskPod(
+        context, CreatePod(role=PodRole.RESULTS, index=0, ordinal=results.ordinal, aggregator_url=aggregator_url)
+    )
 
 
 def _has_succeeded(context: Context, results: ResultsStatus) -> bool:
-    pod = _writer(context, results)
+    pod = _writer(context, results).pod
     return pod is not None and pod.exit == Cause(reason=Reason.WRITTEN, message=receipt(results))
 
 
 def _obstacle(context: Context, results: ResultsStatus) -> Cause | None:
     """Return why the writer cannot be created or does not start, or else why the last one has failed."""
-    pod = _writer(context, results)
-    refusal = context.seen.failures.get(_creation(results).key)
-    if pod is None and refusal:
-        return Cause(reason=creation_reason(refusal), message=refusal.message)
-    if pod and pod.waiting:
-        return pod.waiting
-    return Cause(reason=Reason.CANNOT_WRITE_RESULTS, message=results.problem) if results.problem else None
+    last_failure = Cause(reason=Reason.CANNOT_WRITE_RESULTS, message=results.problem) if results.problem else None
+    return _writer(context, results).obstacle or last_failure
 
 
 def _with_progress(
@@ -197,13 +182,9 @@ def _writing_message(results: ResultsStatus) -> str:
 
 def _advanced(results: ResultsStatus, state: ResultsState, end: TrainingEnd | None = None) -> ResultsStatus:
     """Return the status at the start of a stage."""
-    ordinal = _next_ordinal(results) if state is ResultsState.WRITING else results.ordinal
+    ordinal = next_ordinal(results.ordinal) if state is ResultsState.WRITING else results.ordinal
     cleared = {"failures": 0, "problem": None, "retry_at": None}
     return results.model_copy(update={"state": state, "ordinal": ordinal, "training_end": end, **cleared})
-
-
-def _next_ordinal(results: ResultsStatus) -> int:
-    return (results.ordinal + 1) % (MAX_RESULTS_ORDINAL + 1)
 
 
 def _with_results(status: FederatedJobStatus, results: ResultsStatus | None) -> FederatedJobStatus:

@@ -6,9 +6,10 @@ A local run needs no such record: the spec in its folder is one, which ``--resum
 from typing import Final
 
 from fedjob_operator._api.accepted_spec import spec_record
-from fedjob_operator._api.status import MAX_WARNINGS, FederatedJobStatus, JobWarning
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._core.lifecycle.acceptance import spec_drift
-from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.lifecycle.corrections import with_correction
+from fedjob_operator._core.state.conditions import is_finished, with_warning
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import MAX_MESSAGE
 from fedjob_protocol._codes.errors import shortened
@@ -25,7 +26,7 @@ def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJ
         return status
     record = spec_record(context.spec)
     if record != status.accepted_spec:
-        status = status.model_copy(update={"accepted_spec": record})
+        status = with_correction(context, status).model_copy(update={"accepted_spec": record})
     return _with_edit_warning(status, context.job.ignored_edits)
 
 
@@ -44,12 +45,7 @@ def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
 def _with_edit_warning(status: FederatedJobStatus, paths: tuple[str, ...]) -> FederatedJobStatus:
     """Return the status with a warning about these fields, or without one if there are none."""
     message = _edit_message(paths) if paths else None
-    if message == edit_warning(status):
-        return status
-    warnings = [warning for warning in status.warnings or () if warning.reason != EDIT_IGNORED]
-    if message:
-        warnings.insert(0, JobWarning(reason=EDIT_IGNORED, round=max(status.rounds.committed, 0), message=message))
-    return status.model_copy(update={"warnings": tuple(warnings[:MAX_WARNINGS]) or None})
+    return status if message == edit_warning(status) else with_warning(status, EDIT_IGNORED, message)
 
 
 def _edit_message(paths: tuple[str, ...]) -> str:

@@ -214,6 +214,7 @@ def _has_worked(status: FederatedJobStatus, state: SlotState, since: datetime) -
 
 def _stopped_pod(pod: PodView, cause: Cause) -> StoppedPod:
     assert pod.role is not PodRole.RESULTS  # it has no slot
+    assert pod.role is not PodRole.CODE
     return StoppedPod(
         role=pod.role.value,
         index=pod.index,

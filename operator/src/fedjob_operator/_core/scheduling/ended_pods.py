@@ -53,7 +53,8 @@ def _view(record: EndedPod, pod: PodView | None) -> PodView:
 def record_ended(context: Context, existing: tuple[PodView, ...], step: Step) -> Step:
     """Return the step that also records lingering pods, and deletes those of the `existing` ones that are recorded."""
     stored = {record.uid: record for record in context.status.ended_pods or ()}
-    lingering = (pod for pod in existing if pod.lingers and pod.role is not PodRole.RESULTS)  # that one is never kept
+    never_kept = (PodRole.RESULTS, PodRole.CODE)
+    lingering = (pod for pod in existing if pod.lingers and pod.role not in never_kept)
     unrecorded = [pod for pod in lingering if pod.incarnation not in stored]
     if not stored and not unrecorded:
         return step

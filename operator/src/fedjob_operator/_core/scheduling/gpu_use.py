@@ -5,6 +5,7 @@ these reports up in the condition GpusUsed.
 """
 
 from collections.abc import Mapping
+from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.status import FederatedJobStatus
@@ -12,13 +13,16 @@ from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import FetchInfo
 from fedjob_operator._core.state.clients import PodSlot, indexed_title, wanted_pods
-from fedjob_operator._core.state.conditions import set_condition
+from fedjob_operator._core.state.conditions import set_condition, with_warning
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.gpus import gpu_requests, is_on_cpu
-from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_operator._core.state.observed import MAX_MESSAGE, PodPhase, PodRole
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import ClientInfo
+
+_ON_CPU: Final = "requested a GPU but computing on the CPU"
+_SELECT_IMAGE: Final = "with the chart's value jobs.gpu.enabled=true, gpus selects a suitable image for new jobs"
 
 
 def device_rechecks(context: Context) -> list[FetchInfo]:
@@ -45,6 +49,20 @@ def device_rechecks(context: Context) -> list[FetchInfo]:
 
 
 def with_gpu_use(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status with the condition GpusUsed, and with a lasting warning once a round has run on the CPU."""
+    status = _with_condition(context, status)
+    condition = status.condition(ConditionType.GPUS_USED)
+    has_committed_round = status.rounds.committed > max(context.status.rounds.committed, 0)
+    if not has_committed_round or condition is None or not condition.message.startswith(_ON_CPU):
+        return status
+    if any(warning.reason == Reason.GPU_UNUSED for warning in status.warnings or ()):
+        return status
+    selects_image = status.images is not None and status.images.client_gpu is not None
+    remedy = "" if selects_image else f"; {_SELECT_IMAGE}"
+    return with_warning(status, Reason.GPU_UNUSED.value, condition.message[: MAX_MESSAGE - len(remedy)] + remedy)
+
+
+def _with_condition(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with the condition GpusUsed, which outlasts the pods that it is about."""
     kind = ConditionType.GPUS_USED
     requests = gpu_requests(context) or _local_requests(context)
@@ -89,7 +107,7 @@ def _complaint(job: FederatedJob, answers: Mapping[PodSlot, ClientInfo], *, coun
             on_cpu.setdefault(info.device_problem or "its log may say why", []).append(name)
         elif info.idle_gpus:
             idle.setdefault(info.idle_gpus, []).append(name)
-    parts = {"requested a GPU but computing on the CPU": on_cpu, "leaving GPUs idle": idle}
+    parts = {_ON_CPU: on_cpu, "leaving GPUs idle": idle}
     return "; ".join(f"{title}: {_listed(causes)}" for title, causes in parts.items() if causes) or None
 
 

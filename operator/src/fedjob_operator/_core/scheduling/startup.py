@@ -119,17 +119,22 @@ def _why_not_started(context: Context) -> str:
 
 def suspend(context: Context) -> Step:
     """Release all pods, and abandon the current round."""
-    status = without_pods(context, context.status, Reason.SUSPENDED, "suspended")
+    status = without_attempt(without_pods(context, context.status, Reason.SUSPENDED, "suspended"))
+    current = status.current_round
+    if status.start_time is not None:
+        message = f"round {current.number} is repeated when the job is resumed" if current else ""
+        status = progressing(context, status, Reason.SUSPENDED, message, holds=False)
+    return Step(status=suspending(context, status), actions=release_pods(context))
+
+
+def without_attempt(status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status of a job that gives up its attempt at starting, and that at the current round."""
     current = status.current_round
     if current is not None:
         # Whatever aggregator comes next gets a new attempt.
         update = {"state": IntentState.PROVISIONING, "boot_id": None, "deadline": None, "reported": 0, "turns": None}
         current = current.model_copy(update=update)
-    status = status.model_copy(update={"current_round": current, "startup": None})
-    if status.start_time is not None:
-        message = f"round {current.number} is repeated when the job is resumed" if current else ""
-        status = progressing(context, status, Reason.SUSPENDED, message, holds=False)
-    return Step(status=suspending(context, status), actions=release_pods(context))
+    return status.model_copy(update={"current_round": current, "startup": None})
 
 
 def suspending(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:

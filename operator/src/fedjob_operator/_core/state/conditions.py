@@ -18,7 +18,15 @@ from fedjob_operator._api.resolve import (
     rounds_text,
     traits,
 )
-from fedjob_operator._api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary, training_end
+from fedjob_operator._api.status import (
+    MAX_WARNINGS,
+    AggregatorStatus,
+    Condition,
+    FederatedJobStatus,
+    JobWarning,
+    Summary,
+    training_end,
+)
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import ReadState
@@ -245,6 +253,24 @@ def failed(context: Context, status: FederatedJobStatus, reason: Reason, message
     """Return the step that fails the job. Its pods are not replaced, so the message must not promise that."""
     message = message.replace(f" ({TO_BE_REPLACED})", "")
     return Step(status=finish(status, failed=True, reason=reason, message=message, now=context.now))
+
+
+def with_warning(status: FederatedJobStatus, reason: str, message: str | None) -> FederatedJobStatus:
+    """Return the status with a warning that no round's record gives, or without it if there is no message."""
+    warnings = [warning for warning in status.warnings or () if warning.reason != reason]
+    if message:
+        warnings.insert(
+            0, JobWarning(reason=reason, round=max(status.rounds.committed, 0), message=message[:MAX_MESSAGE])
+        )
+    return status.model_copy(update={"warnings": tuple(warnings[:MAX_WARNINGS]) or None})
+
+
+def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
+    """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
+    kind = ConditionType.ACCEPTED
+    generation = context.job.metadata.generation
+    holds = reason is Reason.ACCEPTED
+    return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
 
 
 def progressing(

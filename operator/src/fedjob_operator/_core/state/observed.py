@@ -146,6 +146,8 @@ class PodView:
     """GPUs allocated to the pod; 0 before it is scheduled."""
     key_id: str | None = None
     """Fingerprint of the key that its credentials were derived from."""
+    correction: int = 0
+    """Number of the job's corrections at its creation."""
     relay: int | None = None
     """Index of the aggregator that passes requests on to a member; ``None``: the program is called itself."""
 

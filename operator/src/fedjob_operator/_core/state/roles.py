@@ -11,3 +11,5 @@ class PodRole(StrEnum):
     EVALUATOR = "evaluator"
     RESULTS = "results"
     """A short-lived pod that tests ``spec.results`` or writes to it. It serves nothing, and has no slot."""
+    CODE = "code"
+    """A short-lived pod that fetches ``spec.code`` and locks its requirements. It has no slot either."""

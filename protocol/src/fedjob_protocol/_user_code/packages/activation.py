@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-PACKAGES_VARIABLE: Final = "FEDJOB_PACKAGES"
-"""Environment variable with the folder of the job's packages."""
+from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
+
 _STARTUP_FOLDER: Final = str(Path(__file__).with_name("startup"))
 
 
