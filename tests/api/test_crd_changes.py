@@ -5,6 +5,7 @@ from itertools import count
 import pytest
 
 from fedjob_operator._api.resolve import layout
+from fedjob_operator._api.status import has_opened_round_1
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from tests.support.cluster.access import MERGE
@@ -14,13 +15,14 @@ from tests.unit.operator.api_samples import document
 JOBS = "/apis/fedjob.dev/v1alpha1/namespaces/default/federatedjobs"
 NUMBERS = count(1)
 PARTLY_MUTABLE = ("roundPolicy", "aggregator", "evaluation")
+ROUND_1 = {"number": 1, "state": "Open"}
 ONLY_APPENDED = "names can only be added at the end"
 
 
 def accept(server, path):
-    """Write the layout, as the operator does when it accepts a job; return the job."""
+    """Write the status of a job that is accepted and has opened round 1; return the job."""
     spec = FederatedJob.from_document(server.request("GET", path).ok()).spec
-    status = {"layout": [dump(entry) for entry in layout(spec)]}
+    status = {"layout": [dump(entry) for entry in layout(spec)], "currentRound": ROUND_1}
     return server.request("PATCH", f"{path}/status", {"status": status}, content_type=MERGE).ok()
 
 
@@ -82,6 +84,28 @@ def test_pod_settings_are_mutable_only_while_suspended(api_server, change):
     running = {**change.old, "suspend": False}
     answer = Job(api_server, **running).replace(**{**running, **change.after})
     assert "cannot be changed unless the job is suspended" in answer.message
+
+
+@pytest.mark.parametrize(
+    "status",
+    [
+        {"currentRound": None},
+        {"currentRound": {"number": 0}},
+        {"currentRound": {"state": "Provisioning"}, "rounds": {"committed": 0}},
+        {"currentRound": {"state": "Evaluating"}, "rounds": {"committed": 0}},
+        {"currentRound": {"number": 2, "state": "Provisioning"}, "rounds": {"committed": 1}},
+        {"currentRound": None, "completionTime": "2026-01-01T00:00:00Z"},
+    ],
+    ids=str,
+)
+def test_pods_can_be_corrected_until_round_1_has_opened(api_server, status):
+    job = Job(api_server, clientGroups=[GROUP])
+    stored = FederatedJob.from_document(job.write_status(**status).ok()).status
+    is_allowed = stored.completion_time is None and not has_opened_round_1(stored)
+    group = {**GROUP, "image": "other:1", "gpus": 2, "template": {"spec": {"nodeSelector": {"a": "b"}}}}
+    assert job.replace(clientGroups=[group]).status == (200 if is_allowed else 422)
+    assert job.replace(clientGroups=[GROUP], evaluation={"gpus": 1}).status == (200 if is_allowed else 422)
+    assert fields(job.replace(clientGroups=[{**GROUP, "trainer": "own:Other"}])) == {"spec.clientGroups"}
 
 
 def test_groups_keep_their_order(api_server):

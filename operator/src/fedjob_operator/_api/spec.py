@@ -459,8 +459,8 @@ class FederatedJobSpec(Message):
     """Groups of similar clients. Groups and their order are immutable."""
     client_state: ClientState | None = None
     """Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
-    stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`,
-    `training.localBaseline`, or a strategy with memory such as Scaffold."""
+    stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, a script from
+    Git, `training.localBaseline`, or a strategy with memory such as Scaffold."""
     code: CodeSpec | None = None
     """Files of your trainer, and the packages that it needs. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None

@@ -106,6 +106,8 @@ def test_a_template_that_was_swapped_during_a_suspension_stays():
     job = reconciled(JOB.having(suspend=True, aggregator=TEMPLATE).build())
     job = reconciled(applied(job, suspend=False, aggregator={"template": {"spec": {}}}))
     assert job.status.phase is Phase.STARTING
+    rounds = job.status.rounds.model_copy(update={"committed": 1})
+    job = job.model_copy(update={"status": job.status.model_copy(update={"rounds": rounds})})
     assert applied(job, aggregator=TEMPLATE).spec.aggregator.template == {"spec": {}}
 
 

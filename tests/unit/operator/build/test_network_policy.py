@@ -58,7 +58,7 @@ def test_egress_is_open_unless_the_settings_limit_it():
 def test_the_policy_lists_the_pod_ports():
     job = a_job().accepted().build()
     named = {port["port"] for rule in policy(job)["ingress"] for port in rule["ports"]}
-    for role in set(PodRole) - {PodRole.RESULTS}:  # that pod has no ports
+    for role in set(PodRole) - {PodRole.RESULTS, PodRole.CODE}:  # these have no ports
         action = CreatePod(role=role, index=0, ordinal=0)
         pod = build_pod(job, action, JobSettings())
         assert named == {port["name"] for port in pod["spec"]["containers"][0]["ports"]}

@@ -16,7 +16,14 @@ WRITER = CreatePod(role=PodRole.RESULTS, index=0, ordinal=1, aggregator_url="htt
 
 def job_with(**results):
     spec = {"objectStore": {"secretRef": {"name": "for-data"}}, "privacy": {"tls": True}}
-    return a_job().clients(2, gpus=1).having(results={"url": "s3://bucket", **results}, **spec).accepted().build()
+    spec["code"] = {"git": {"url": "https://example.org/code", "commit": "0" * 40}}
+    return (
+        a_job()
+        .clients(2, gpus=1, trainer="own:Own")
+        .having(results={"url": "s3://bucket", **results}, **spec)
+        .accepted()
+        .build()
+    )
 
 
 def test_only_the_writer_gets_the_secret_and_it_can_only_read_the_job():

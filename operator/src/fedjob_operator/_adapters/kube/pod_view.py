@@ -70,7 +70,7 @@ _CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|C
 _NO_CONFIG: Final = re.compile(r"""(secret|configmap)s? "[^"]*" not found|couldn't find key """)
 _TOO_OLD: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
-    message="the client in this image cannot take the job's code; rebuild the image on the current client image, or "
+    message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
     "submit with --no-code",
 )
 _CANNOT_INSTALL: Final = Cause(

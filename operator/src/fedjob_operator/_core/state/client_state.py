@@ -8,7 +8,7 @@ The builder of pods asks about the PersistentVolumeClaims, and the warnings go i
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from fedjob_operator._api.resolve import is_secure, traits
+from fedjob_operator._api.resolve import is_secure, scripts_of, traits
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -31,7 +31,9 @@ def wants_state_claims(spec: FederatedJobSpec) -> bool:
         return spec.client_state.persistent
     needs_claims = traits(spec).keeps_memory or bool(spec.training.local_baseline)
     has_personal_layers = bool(spec.model.exclude)
-    return needs_claims or (has_personal_layers and _can_provision(spec))
+    # A script usually keeps its optimizer. For one in an archive or an image, the drafted manifest asks for claims.
+    has_script_from_git = spec.code is not None and spec.code.git is not None and bool(scripts_of(spec))
+    return needs_claims or ((has_personal_layers or has_script_from_git) and _can_provision(spec))
 
 
 def has_state_claims(job: FederatedJob) -> bool:

@@ -1,0 +1,1 @@
+"""Tests of fetching code and installing its requirements."""
