@@ -79,6 +79,7 @@ nav:
   - Overview: operate/index.md
   - operate/install.md
   - operate/jobs.md
+  - operate/code.md
   - operate/pod-templates.md
   - operate/sizing.md
   - operate/storage.md

@@ -1,4 +1,5 @@
 """A small network that tells whether a scan has a bright spot. It knows nothing of fedjob."""
+# ruff: noqa: INP001
 
 from collections.abc import Callable
 

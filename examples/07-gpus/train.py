@@ -1,4 +1,5 @@
 """Train with Lightning, configured by Hydra. The three marked lines are for fedjob."""
+# ruff: noqa: INP001
 
 from pathlib import Path
 

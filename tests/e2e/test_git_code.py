@@ -167,7 +167,7 @@ def test_the_lightning_example_loses_a_pod_and_ends_with_the_undisturbed_digest(
     assert killed["best"]["value"] > 0.9
     assert [warning["reason"] for warning in killed["warnings"]] == ["GpuUnused"]
 
-    command(FEDJOB, "model", "pull", f"{kubectl.namespace}/calm", "--file", tmp_path / "model.safetensors")
+    command(FEDJOB, "model", "pull", "calm", "-n", kubectl.namespace, "--file", tmp_path / "model.safetensors")
     card = json.loads((tmp_path / "model.safetensors.json").read_bytes())
     assert card["code"]["git"]["commit"] == job["spec"]["code"]["git"]["commit"]
     names = {line.partition("==")[0] for line in card["code"]["lock"]}

@@ -63,7 +63,7 @@ from fedjob_operator._build.state_volume import with_state_volume
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.client_state import STATE_FOLDER
-from fedjob_operator._core.state.clients import client_group, external_groups, needs_evaluator, pod_name
+from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
 from fedjob_operator._core.state.gpus import GPU_RESOURCE, gpu_limits, gpus_of
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
@@ -178,8 +178,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
     first_client = 0  # like the evaluator, they have its trainer and code
-    section = job.spec.evaluation if needs_evaluator(job) else client_group(job, first_client)
-    body = _client_spec(job, first_client, container, _data_volumes(job, section, container), settings)
+    body = _client_spec(job, first_client, container, [], settings)
     body |= spreading(job, SERVER_ROLE, settings.template, job.spec.evaluation.template)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     template_metadata = as_object(pod.get("metadata"))

@@ -124,11 +124,14 @@ def test_an_aggregator_fetches_an_algorithm_but_serves_its_model_without_the_rep
     assert list(containers(built(job.model_copy(update={"status": status}), PodRole.AGGREGATOR))) == ["aggregator"]
 
 
-def test_a_model_server_gets_code_packages_and_data():
+def test_a_model_server_gets_code_and_packages_but_no_data():
     job = accepted({"trainer": "own:Own"})
     serving = Serving.model_validate({"replicas": 1, "service": "s", "model": {"round": 1, "digest": chain_digest(1)}})
     pod = server_deployment(job, serving, SETTINGS)["spec"]["template"]
-    assert mounts(containers(pod)["client"]) >= {"fedjob-code", "fedjob-packages", "fedjob-data"}
+    assert mounts(containers(pod)["client"]) & {"fedjob-code", "fedjob-packages", "fedjob-data"} == {
+        "fedjob-code",
+        "fedjob-packages",
+    }
 
 
 def data_of(pod):

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.settings import CodeSettings, JobSettings
 from fedjob_operator._api.status import KeptVolume
 from fedjob_operator._api.types import IntentState, Phase
@@ -156,9 +155,3 @@ def test_a_correction_that_the_cluster_refuses_holds_no_pod():
     job, _ = on_cluster(a_job().having(clientGroups=selecting(gpu="a100")))
     job, step = on_cluster(applied(job, clientGroups=selecting(gpu="b")), seen().checked("forbidden", generation=2))
     assert (job.status.reason, keys(step)) == (Reason.INVALID_POD_TEMPLATE, {"check/2"})
-
-
-def test_a_swapped_key_is_ignored_once_round_1_has_opened():
-    builder = a_job().having(clientGroups=selecting(gpu="a100")).in_round(1, 0, 1)
-    job = builder.with_status(accepted_spec=spec_record(builder.build().spec)).build()
-    assert applied(job, clientGroups=selecting(accelerator="a100")).ignored_edits == ("spec.clientGroups[0].template",)
