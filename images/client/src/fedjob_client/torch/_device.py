@@ -83,7 +83,7 @@ def rank_devices(first: Any) -> list[Any]:
 def usable_gpus(device: Any) -> int:
     """Return how many of the requested GPUs a trainer could use; on the CPU, how many it would have."""
     if device.type == "cuda":
-        return min(requested_gpus(), torch.cuda.device_count())
+        return min(requested_gpus(), int(torch.cuda.device_count()))
     return 1 if os.environ.get(GPUS_VARIABLE) == ALL_VISIBLE else requested_gpus()
 
 
