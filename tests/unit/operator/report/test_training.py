@@ -91,3 +91,14 @@ def test_a_report_that_was_pickled_without_the_newer_fields_is_formatted():
     document = report(a_job())
     del vars(document)["settings"], vars(document)["training_history"]
     assert "Accuracy by round" in as_html(pickle.loads(pickle.dumps(document)))
+
+
+def test_a_fine_tuned_model_has_one_table_of_settings_without_the_folder_of_its_base():
+    model = {"name": "text-classifier", "parameters": {"base": "/our/files/bert"}}
+    job = a_job().having(model=model, data={"name": "texts", "path": "/our/files/texts.csv"}).committed(2).build()
+    sites = [site(name, category([60]), [30, 30]) for name in ("north", "south")]
+    records = [record(0, 0, survey=TableSurvey(sites=sites)), trained(1), trained(2)]
+    document = report_of(JobResults(job=job, records=records, preparation=None, tensors={}))
+    page = as_html(document)
+    assert [page.count(text) for text in (">learningRate<", ">clients<", ">bert<", "/our/files")] == [1, 1, 1, 0]
+    assert as_csv(document).count('"learningRate"') == 1

@@ -40,7 +40,7 @@ def planned_steps(loader: Any, config: TrainConfig) -> int | None:
     """Return the steps of a training. A user's own sampler is not asked, since counting may draw random numbers."""
     if config.local_steps:
         return config.local_steps
-    batches = loader.batch_sampler if type(loader) is DataLoader else None
+    batches: Any = loader.batch_sampler if type(loader) is DataLoader else None
     if type(batches) is not BatchSampler or type(batches.sampler) not in (RandomSampler, SequentialSampler):
         return None
     return config.epochs * math.ceil(len(batches) / (config.gradient_accumulation or 1))
