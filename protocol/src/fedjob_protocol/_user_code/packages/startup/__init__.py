@@ -1,1 +1,1 @@
-"""A folder that `activation` puts on ``PYTHONPATH``, so it has only the module that Python runs at its start."""
+"""A folder that `activation` puts on ``PYTHONPATH``. Start with `sitecustomize`, which has to stay its only module."""
