@@ -70,12 +70,15 @@ INSTALL = $(if $(UV),$(UV) pip install --python $(1)/bin/python,$(1)/bin/python 
 CREATE = $(if $(UV),$(UV) venv --quiet --seed --allow-existing --python $(or $(PYTHON),$(if $(INTEL_MAC),3.13,3.14)),$(PYTHON) -m venv)
 
 ##@ Use it
-.PHONY: help demo lab images image-cuda image-torch image-torch-cpu run
+.PHONY: help demo demo-cluster lab images image-cuda image-torch image-torch-cpu run
 help: ## Show this help
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: $(VENV)/.run ## Set everything up and run a federated job: 5 clients, 20 rounds, real data
 	@$(BIN)/fedjob run examples/01-minimal.yaml $(ARGS)
+
+demo-cluster: ## Run that job on a kind cluster of its own, or on KIND_CLUSTER_NAME (needs docker, kind, kubectl, helm)
+	@REGISTRY="$(REGISTRY)" TAG="$(TAG)" examples/demo-cluster.sh
 
 lab: $(VENV)/.run ## Start three clients (8001-8003) and an aggregator (9000) to talk to with curl
 	@$(BIN)/fedjob lab $(ARGS)
@@ -110,7 +113,7 @@ lint: $(VENV)/.dev ## Lint: style, layers, shell scripts
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports --no-cache
-	$(BIN)/shellcheck .ci/* requirements/compile
+	$(BIN)/shellcheck .ci/* requirements/compile examples/demo-cluster.sh
 
 types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy
@@ -206,8 +209,9 @@ test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUI
 e2e: $(VENV)/.dev ## Run the end-to-end tests on a kind cluster (needs docker, kind, kubectl, helm)
 	$(if $(wildcard $(POSTGRES)/initdb),FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))") $(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
 
-e2e-smoke: $(VENV)/.dev ## Run the README's quick start on a kind cluster, and kill pods of a job (same needs)
-	$(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
+# The first test builds and loads the images, so the tag tells the second that they are on the nodes.
+e2e-smoke: $(VENV)/.dev ## Run demo-cluster and the rest of its tutorial, and kill pods of a job (same needs)
+	FEDJOB_E2E_TAG=$(or $(FEDJOB_E2E_TAG),e2e) $(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
 
 # FEDJOB_E2E_WORKERS_COMMAND gives a cluster that you provide its two workers.
 e2e-faults: $(VENV)/.dev ## Kill programs and stop nodes of a kind cluster with two workers (same needs; an hour)

@@ -1,26 +1,41 @@
-"""docs/start/first-cluster.md, run verbatim."""
+"""docs/start/first-cluster.md, run verbatim. `make e2e-smoke` runs it first, and uses its images for the other test."""
 
 import hashlib
+import os
 import subprocess
 from pathlib import Path
 
-from tests.e2e.installation import Installation
+import pytest
+
+from tests.e2e.installation import Installation, images
 from tests.support.kubectl import Kubectl
 from tests.support.repository import ROOT, blocks
 from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs/start/first-cluster.md"
-SECONDS = 1200
+TAG = os.environ.get("FEDJOB_E2E_TAG", "e2e")
+SECONDS = 1800
+MODEL = ROOT / "model.safetensors"
 
 
-def run(script: str, folder: Path) -> str:
-    """Run a block from the root of the checkout, as a reader would. It also writes its files there."""
-    done = subprocess.run(
-        ["sh", "-euxc", script], cwd=ROOT, capture_output=True, text=True, timeout=SECONDS, check=False
-    )
-    (folder / "output.txt").write_text(done.stdout + done.stderr)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+@pytest.fixture
+def run(cluster, tmp_path: Path):
+    """Run a block from the root of the checkout, as a reader would, but on the cluster of the tests."""
+
+    def run_block(script: str) -> str:
+        words = ["sh", "-euxc", script.replace("fedjob-demo.kubeconfig", f"{cluster}.kubeconfig")]
+        variables = os.environ | {"KIND_CLUSTER_NAME": cluster, "TAG": TAG}
+        done = subprocess.run(
+            words, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=SECONDS, check=False
+        )
+        (tmp_path / "output.txt").write_text(done.stdout + done.stderr)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    yield run_block
+    for file in (MODEL, MODEL.with_name(f"{MODEL.name}.json")):
+        file.unlink(missing_ok=True)
+    Installation(images=images(TAG)).install()  # the other tests expect the chart's default values
 
 
 def without_age(line: str) -> list[str]:
@@ -29,24 +44,17 @@ def without_age(line: str) -> list[str]:
     return [*columns, reason]
 
 
-def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
-    create, *rest = blocks(PAGE, "sh")
-    assert create.startswith("kind create cluster")  # the test cluster is used instead
-    install, apply, fetch, delete = (block.replace("--name fedjob", f"--name {cluster}") for block in rest)
-    installation.uninstall()
-    model = ROOT / "model.safetensors"
-    try:
-        run(install, tmp_path)
-        shown = run(apply, tmp_path).splitlines()[-2:]
-        (expected,) = blocks(PAGE, "text")
-        assert [*map(without_age, shown)] == [*map(without_age, expected.splitlines())]
-        left = Kubectl("default")
-        digest = left.status("digits")["model"]["digest"]
-        assert f"digest: {digest}\n" in run(fetch, tmp_path)
-        assert f"sha256:{hashlib.sha256(model.read_bytes()).hexdigest()}" == digest
-        run(delete, tmp_path)
-        wait_until(lambda: not left.names("pods", "fedjob.dev/job=digits"), "the end of the job's pods")
-    finally:
-        for file in (model, model.with_name(f"{model.name}.json")):
-            file.unlink(missing_ok=True)
-        Installation(images=installation.images).install()
+@pytest.mark.timeout(SECONDS + 300)
+def test_the_quick_start_works_verbatim(run):
+    demo, _its_steps, look, fetch, delete = blocks(PAGE, "sh")
+    select_cluster = look.splitlines()[0]
+    shown = run(demo).partition("== kubectl get federatedjobs\n")[2].splitlines()[:2]
+    (expected,) = blocks(PAGE, "text")
+    assert [*map(without_age, shown)] == [*map(without_age, expected.splitlines())]
+    assert "phase: Complete" in run(look)
+    left = Kubectl("fedjob-demo")
+    digest = left.status("digits")["model"]["digest"]
+    assert f"digest: {digest}\n" in run(f"{select_cluster}\n{fetch}")
+    assert f"sha256:{hashlib.sha256(MODEL.read_bytes()).hexdigest()}" == digest
+    run(f"{select_cluster}\n{delete}")
+    wait_until(lambda: not left.names("pods", "fedjob.dev/job=digits"), "the end of the job's pods")
