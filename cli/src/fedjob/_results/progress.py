@@ -177,7 +177,7 @@ def _client_problems(status: FederatedJobStatus) -> set[str]:
     """Return the parts of a status message about clients that are not merely starting."""
     parts = (status.message or "").split("; ")
     sites = (f"{name}: " for name in status.federation.names) if status.federation else ()
-    subjects = ("client ", "the host of ", *sites)
+    subjects = ("client ", "the worker of ", "the host of ", *sites)  # host: up to 0.4.0
     problems = set()
     for part in parts:  # such as "client 3: starting"
         _subject, _, state = part.partition(": ")

@@ -65,15 +65,15 @@ _REFUSALS: Final = {
         "`securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}`."
     ),
 }
-_HOST: Final = r"the host of clients (\d+) to (\d+)(?: is lost)?"
+_HOST: Final = r"the (?:worker|host) of clients (\d+) to (\d+)(?: is lost)?"  # host: up to 0.4.0
 _HOST_CRASH: Final = {
     rf"{_HOST}: Crashed: killed by SIGKILL": (
-        "The host of clients {0} to {1} was killed, most likely for lack of memory. Keep less data in each client, or "
-        "change `clientsPerPod`: on one machine, fewer hosts need less memory in total; on a cluster, smaller ones "
-        "need less each. See `fedjob logs {target} --role client --index {0}`."
+        "The worker of clients {0} to {1} was killed, most likely for lack of memory. Keep less data in each client, "
+        "or change `clientsPerPod`: on one machine, fewer workers need less memory in total; on a cluster, smaller "
+        "ones need less each. See `fedjob logs {target} --role client --index {0}`."
     ),
     rf"{_HOST}: Crashed: (exit code \d+|killed by \w+)": (
-        "The host of clients {0} to {1} ended: {2}. Correct its trainer or image; see "
+        "The worker of clients {0} to {1} ended: {2}. Correct its trainer or image; see "
         "`fedjob logs {target} --role client --index {0}`."
     ),
 }
@@ -114,7 +114,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
     Reason.OOM_KILLED: {
         r"container (\S+): exceeded its memory": "Raise the memory limit of the container {0} in `template`.",
         rf"{_HOST}: OOMKilled": (
-            "The host of clients {0} to {1} ran out of memory. Raise the memory limit in `template`, or start a new "
+            "The worker of clients {0} to {1} ran out of memory. Raise the memory limit in `template`, or start a new "
             "job with a lower `clientsPerPod`; the model does not depend on it."
         ),
         r"aggregator[^;]*exceeded its memory": "Raise the memory limit in the aggregator's `template`.",

@@ -255,7 +255,7 @@ def _explained(action: Call, error: CallError) -> CallError:
     config = action.config if isinstance(action, actions.ConfigureClient) else None
     if config is None or not is_script(config.trainer) or not re.search(OLD_CLIENT_PATTERN, str(error)):
         return error
-    problem = f"the member's fedjob is too old to run the script {config.trainer}; upgrade fedjob-client at that site"
+    problem = f"the client's fedjob is too old to run the script {config.trainer}; upgrade fedjob-client at that site"
     return CallError(f"{Reason.REFUSED_BY_SITE}: {problem}", code=ErrorCode.BAD_REQUEST)
 
 

@@ -58,7 +58,7 @@ def test_the_description_counts_hosts_and_their_clients():
 @pytest.mark.parametrize(
     ("cause", "remedy"),
     [
-        (Cause.with_code(137), "The host of clients 5 to 9 was killed, most likely for lack of memory"),
+        (Cause.with_code(137), "The worker of clients 5 to 9 was killed, most likely for lack of memory"),
         (Cause.with_code(3), "`fedjob logs j --role client --index 5`"),
         (Cause(reason=Reason.OOM_KILLED, message="exceeded its memory limit"), "a lower `clientsPerPod`"),
     ],

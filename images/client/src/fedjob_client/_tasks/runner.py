@@ -382,7 +382,7 @@ class Runner:
         is_host = len(self._turns.clients.indices) > 1
         if is_host:
             message = (
-                f"its host has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "
+                f"its worker has trained {count - len(missing)} of {count} clients, and {busy}; if that is too long, "
                 "`fedjob logs` shows where it hangs; otherwise raise deadlineSeconds, or lower clientsPerPod"
             )
         elif place and self._turns.current is turn and missing:  # the script has not finished meanwhile

@@ -178,7 +178,7 @@ def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]
 def pod_title(job: FederatedJob, index: int) -> str:
     """Return the title of a client's pod in messages: that of the client, or the range of a host."""
     clients = pod_clients(job, index)
-    return indexed_title(job, index) if len(clients) == 1 else f"the host of clients {clients[0]} to {clients[-1]}"
+    return indexed_title(job, index) if len(clients) == 1 else f"the worker of clients {clients[0]} to {clients[-1]}"
 
 
 def groups_of(job: FederatedJob) -> list[tuple[LayoutEntry, ClientGroup]]:

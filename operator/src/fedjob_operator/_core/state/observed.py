@@ -60,7 +60,7 @@ MAX_TERMINATION: Final = 8192
 """Longest `Termination` that is parsed, in characters; a kubelet keeps 4,096 bytes."""
 
 MEMORY_REMEDY: Final = (
-    "give it more, or make that client need less; on one machine, raise clientsPerPod for fewer hosts"
+    "give it more, or make that client need less; on one machine, raise clientsPerPod for fewer workers"
 )
 
 
