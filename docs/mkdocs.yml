@@ -1,6 +1,6 @@
 # The site of the manual: `make docs` collects its sources with docs/assemble_site.py, and builds it with Zensical.
 site_name: fedjob
-site_description: Federated learning on one machine, across organisations and on Kubernetes
+site_description: A Kubernetes operator for federated learning
 docs_dir: manual # both are in build/, where this file is copied to
 site_dir: site
 use_directory_urls: false
