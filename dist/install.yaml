@@ -644,8 +644,8 @@ spec:
                 description: 'Volumes for the state of clients, such as an optimizer.
                   May be changed; existing pods and PersistentVolumeClaims stay as
                   they are. Default: clients get volumes only with secure aggregation,
-                  `model.exclude`, `training.localBaseline`, or a strategy with memory
-                  such as Scaffold.'
+                  `model.exclude`, a script from Git, `training.localBaseline`, or
+                  a strategy with memory such as Scaffold.'
                 properties:
                   persistent:
                     default: true

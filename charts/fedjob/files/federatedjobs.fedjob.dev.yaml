@@ -1017,8 +1017,8 @@ spec:
                 - name
               clientState:
                 description: 'Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
-                  stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, `training.localBaseline`,
-                  or a strategy with memory such as Scaffold.'
+                  stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, a script from
+                  Git, `training.localBaseline`, or a strategy with memory such as Scaffold.'
                 type: object
                 properties:
                   persistent:

@@ -65,6 +65,7 @@ def test_no_such_name_is_looked_up_in_a_users_object():
     names = {name for *owner, name in lookup.findall("\n".join(sources)) if USERS_OBJECT.search("".join(owner))}
     assert "_fedjob_check_settings" in names
     names.remove("_val_check_time_interval")  # Lightning's own, read from its Trainer
+    names.remove("_tr_loss")  # likewise, transformers' own
     assert list(filter(USERS_NAME.fullmatch, names)) == []
 
 

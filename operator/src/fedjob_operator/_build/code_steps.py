@@ -152,7 +152,8 @@ def _from_chart(spec: Document, program_name: str, settings: JobSettings) -> Doc
         for mount in entries(container.get("volumeMounts"))
         if mount.get("name") in with_settings and "subPathExpr" not in mount
     ]
-    return {**{name: container[name] for name in ("env", "envFrom") if name in container}, "volumeMounts": mounts}
+    variables: Document = {name: container[name] for name in ("env", "envFrom") if name in container}
+    return {**variables, "volumeMounts": mounts}
 
 
 def _without_devices(values: object) -> Document:

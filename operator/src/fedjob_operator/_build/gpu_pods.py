@@ -37,7 +37,7 @@ def claims_devices(template: Mapping[str, Any] | None) -> bool:
 
 def has_gpus(job: FederatedJob) -> bool:
     """Return whether any pod of a job has GPUs."""
-    return any(gpus_in(section) for section in (*job.spec.client_groups, job.spec.evaluation))
+    return any(map(gpus_in, job.spec.client_groups)) or gpus_in(job.spec.evaluation) > 0
 
 
 def gpu_image(job: FederatedJob, group: ClientGroup, gpus: int) -> str | None:

@@ -39,7 +39,7 @@ def quantity_of(value: Fraction) -> str:
     return str(value) if value.denominator == 1 else f"{ceil(value * 1000)}m"
 
 
-def ceiling(name: str, items: Sequence[Document], limit: object, *, uses_default: bool) -> Fraction | None:
+def ceiling(name: str, items: Sequence[Mapping[str, Any]], limit: object, *, uses_default: bool) -> Fraction | None:
     """Return the most of a resource that the items of LimitRanges and a container's own limit allow, if they bound it.
 
     ``uses_default`` means that a container without a limit gets the namespace's.
@@ -83,7 +83,7 @@ def _allowed_defaults(program: ProgramSettings, items: Sequence[Document]) -> Pr
     return program.model_copy(update={"resources": {kind: values for kind, values in resources.items() if values}})
 
 
-def _bounds(items: Sequence[Document], field: str, name: str) -> list[Fraction]:
+def _bounds(items: Sequence[Mapping[str, Any]], field: str, name: str) -> list[Fraction]:
     """Return the values that the items of LimitRanges have for a resource in a field, such as each ``max`` of cpu."""
     return [value for item in items if (value := amount(as_object(item.get(field)).get(name))) is not None]
 

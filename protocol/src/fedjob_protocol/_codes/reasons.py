@@ -91,7 +91,7 @@ class Reason(StrEnum):
     # Waiting
     REPOSITORY_UNREACHABLE = (
         "RepositoryUnreachable",
-        "git finds no repository at `code.git.url`, or its server does not answer.",
+        "There is no repository at `code.git.url`, or its server does not answer.",
         "Correct the URL. If the chart's `networkPolicy.egress` is set, it has to include the server.",
         _ABOUT_CODE,
     )
@@ -127,7 +127,7 @@ class Reason(StrEnum):
     )
     CANNOT_INSTALL_PACKAGES = (
         "CannotInstallPackages",
-        "uv finds no versions that meet `code.requirements`, cannot build a package, or cannot reach the index.",
+        "No versions meet `code.requirements`, a package cannot be built, or the index does not answer.",
         "The message has uv's words. See `fedjob logs NAME --role code`.",
         _ABOUT_CODE,
     )

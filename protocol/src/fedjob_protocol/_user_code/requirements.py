@@ -16,6 +16,7 @@ from typing import Final
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
+from typing_extensions import override
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
@@ -46,6 +47,7 @@ class Required:
     hashes: tuple[str, ...] = ()
     """The SHA-256 of each file that may be installed, in hexadecimal; empty for any file."""
 
+    @override
     def __str__(self) -> str:
         extras = f"[{','.join(self.extras)}]" if self.extras else ""
         return f"{self.name}{extras}{self.versions}"

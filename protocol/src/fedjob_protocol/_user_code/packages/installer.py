@@ -63,7 +63,8 @@ class Installer:
         self._check_kept(requirements)
         with self._stand_ins():
             self._uv("install", *self._requested(requirements))
-        versions = {canonicalize_name(package.name): package.version for package in _packages_in(self.target)}
+        added = _packages_in(self.target)
+        versions: dict[str, str] = {canonicalize_name(package.name): package.version for package in added}
         allowed = {required.name: required.hashes for required in requirements if required.hashes}
         hashes = self._hashes(versions)
         lock = lock_text(_pinned(name, version, hashes[name], allowed.get(name)) for name, version in versions.items())
@@ -94,7 +95,7 @@ class Installer:
     def _of_image(self) -> dict[str, metadata.Distribution]:
         """The image's packages by name; of two with one name, the one that Python imports."""
         packages = reversed(list(metadata.distributions()))
-        return {canonicalize_name(package.name): package for package in packages if package.metadata.get("Name")}
+        return {canonicalize_name(package.name): package for package in packages if "Name" in package.metadata}
 
     @cached_property
     def _kept(self) -> dict[str, str]:
@@ -131,8 +132,8 @@ class Installer:
         for name in OWN_PACKAGES - self._of_image.keys():
             self._write_stand_in(name, __version__, f"Metadata-Version: 2.1\nName: {name}\nVersion: {__version__}\n")
         yield
-        for package in self.target.glob(f"*.dist-info/{_STAND_IN}"):
-            shutil.rmtree(package.parent)
+        for marker in self.target.glob(f"*.dist-info/{_STAND_IN}"):
+            shutil.rmtree(marker.parent)
 
     def _write_stand_in(self, name: str, version: str, text: str) -> None:
         folder = self.target / f"{name.replace('-', '_')}-{version}.dist-info"
