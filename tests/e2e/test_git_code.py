@@ -22,7 +22,10 @@ EXAMPLE = ROOT / "examples/07-gpus"
 FEDJOB = Path(sys.executable).with_name("fedjob")
 PASSWORD = "password-of-the-team"
 SECONDS = 5 * JOB_SECONDS
-SMALL_GPUS = ("--set=jobs.gpu.enabled=true", "--set=jobs.gpu.resources.requests.cpu=100m")
+SMALL_GPUS = (
+    "--set=jobs.gpu.enabled=true",
+    "--set=jobs.gpu.resources.requests.cpu=100m,jobs.gpu.resources.requests.memory=1Gi",
+)
 TRAIN = """
 import numpy as np
 import step
@@ -147,7 +150,7 @@ def test_the_lightning_example_loses_a_pod_and_ends_with_the_undisturbed_digest(
         command("make", "image-torch-cpu", f"TAG={tag}", cwd=ROOT, seconds=2 * IMAGE_SECONDS)
         load(cluster, f"fedjob.invalid/client-torch-cpu:{tag}")
     image = "--set=jobs.clientTorch.image.repository=fedjob.invalid/client-torch-cpu"
-    chart(*SMALL_GPUS, "--set=jobs.gpu.resources.requests.memory=1Gi", image)
+    chart(*SMALL_GPUS, image)
     shutil.copytree(EXAMPLE, tmp_path / "team/examples/07-gpus")
     job = yaml.safe_load((EXAMPLE / "job.yaml").read_bytes())
     job["spec"]["code"]["git"] |= {"url": url, "commit": commit_files(tmp_path / "team", {}), "secretName": "git"}

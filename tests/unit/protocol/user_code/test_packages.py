@@ -50,6 +50,7 @@ def required(text):
 def in_python(installer, code):
     environment = {**os.environ, "FEDJOB_PACKAGES": str(installer.target)}
     environment |= package_variables(environment)
+    del environment["FEDJOB_PACKAGES"]  # as in a script's process
     return subprocess.check_output([sys.executable, "-c", code], env=environment, text=True).split()
 
 

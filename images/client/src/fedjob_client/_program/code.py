@@ -1,9 +1,10 @@
-"""Unpack, at the start of a client's pod, the user's code that ``fedjob submit`` has sent with the job.
+"""Unpack, at the start of a client's pod, the user's code that has come with the job.
 
 If the code then lacks a module, the error says how to send it, or how to build an image with it.
 """
 
 import logging
+import os
 from collections.abc import Mapping
 from importlib.machinery import PathFinder
 
@@ -11,7 +12,7 @@ from fedjob_client.errors import ClientError, TrainerError
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._user_code.folder import enter_code_folder
 from fedjob_protocol._user_code.scripts import find_script
-from fedjob_protocol._user_code.settings import ConfigWithCode, dockerfile, entry_modules
+from fedjob_protocol._user_code.settings import FETCHED_VARIABLE, ConfigWithCode, dockerfile, entry_modules
 from fedjob_protocol.config import ClientConfig
 
 _log = logging.getLogger(__name__)
@@ -65,10 +66,13 @@ def with_dockerfile(error: ClientError, config: ClientConfig | None) -> ClientEr
     if not is_pod or cause is None:
         return error
     how = "with --include" if has_submitted_code else "with `fedjob submit --code`"
+    if FETCHED_VARIABLE in os.environ:
+        how = "in the commit, below code.git.path (with `fedjob submit`: --include)"
+    listing = "list it in the file that code.requirements names, or " if has_submitted_code else ""
     lines = " | ".join(dockerfile(["PACKAGE"], has_torch=_is_installed("torch")))
     explained = TrainerError(
-        f"{error}. If {cause.name} is yours, send it {how}. If it is a library, submit with --image and an image "
-        f"from this Dockerfile: {lines}"
+        f"{error}. If {cause.name} is yours, send it {how}. If it is a library, {listing}submit with --image and "
+        f"an image from this Dockerfile: {lines}"
     )
     explained.__cause__ = error.__cause__
     return explained

@@ -18,7 +18,7 @@ from fedjob_operator._core.state.actions import CreatePod, ReadLog
 from fedjob_operator._core.state.conditions import judged, with_warning
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodRole, PodView, after
-from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.reasons import REPORTED, Reason
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._user_code.packages.lock import lock_in_log
 from fedjob_protocol._user_code.preparation import Receipt
@@ -79,6 +79,8 @@ def _inputs_digest(job: FederatedJob) -> str:
 
 def _state(context: Context, known: CodeStatus, obstacle: Cause | None) -> Cause:
     """Return what the status says. The last failure stays in it while the next pod tries again."""
+    if obstacle and obstacle.reason in REPORTED:  # a step has failed, and the kubelet has yet to end the pod
+        return obstacle
     if obstacle and obstacle.reason is not Reason.WAITING_FOR_CONTAINER:
         return Cause(reason=obstacle.reason, message=f"the pod that prepares the code: {obstacle.message}")
     if known.problem:

@@ -8,7 +8,8 @@ from typing import Final
 
 from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
 
-_STARTUP_FOLDER: Final = str(Path(__file__).with_name("startup"))
+STARTUP_FILE: Final = Path(".startup", "sitecustomize.py")
+"""The copy of `startup`, below the folder of the packages."""
 
 
 def use_packages(environment: Mapping[str, str]) -> None:
@@ -20,7 +21,12 @@ def use_packages(environment: Mapping[str, str]) -> None:
 def package_variables(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a process still needs for the job's packages and their commands."""
     folder = environment.get(PACKAGES_VARIABLE)
-    if not folder or _STARTUP_FOLDER in environment.get("PYTHONPATH", "").split(os.pathsep):
+    if not folder:
         return {}
-    first = {"PYTHONPATH": _STARTUP_FOLDER, "PATH": str(Path(folder, "bin"))}
+    startup = Path(folder, STARTUP_FILE)
+    if not startup.is_file():  # the job would silently run with the image's versions
+        raise SystemExit(f"the job's packages are not in {folder}; keep fedjob's init containers and their volumes")
+    if str(startup.parent) in environment.get("PYTHONPATH", "").split(os.pathsep):
+        return {}
+    first = {"PYTHONPATH": str(startup.parent), "PATH": str(Path(folder, "bin"))}
     return {name: os.pathsep.join(filter(None, (entry, environment.get(name)))) for name, entry in first.items()}

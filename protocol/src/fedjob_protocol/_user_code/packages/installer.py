@@ -28,6 +28,8 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._user_code.errors import CodeError, quoted, without_credentials
+from fedjob_protocol._user_code.packages import startup
+from fedjob_protocol._user_code.packages.activation import STARTUP_FILE
 from fedjob_protocol._user_code.packages.lock import MAX_LOCK, lock_text
 from fedjob_protocol._user_code.requirements import OWN_PACKAGES, Required, parse_requirements
 
@@ -90,6 +92,8 @@ class Installer:
                 self._uv("install", "--no-deps", "--require-hashes", *bytecode, "--requirements", lines)
             problem = "the job's lock does not fit this pod's image; give all groups images with the same libraries"
             self._uv("install", "--dry-run", "--offline", "--no-index", *self._requested(requirements), problem=problem)
+        (self.target / STARTUP_FILE).parent.mkdir()
+        shutil.copy(startup.__file__, self.target / STARTUP_FILE)
 
     @cached_property
     def _of_image(self) -> dict[str, metadata.Distribution]:
@@ -180,7 +184,8 @@ class Installer:
             raise CodeError(Reason.CANNOT_INSTALL_PACKAGES, f"{problem}: {quoted(str(error))}") from None
         lines = without_credentials(done.stderr.decode(errors="replace")).splitlines()
         output = "\n".join(line for line in lines if not line.startswith("Using ")).strip()
-        _log.info("uv pip %s: %s", action, output or "done")
+        if output and (done.returncode or "--dry-run" not in arguments):
+            _log.info("uv: %s", output)
         if done.returncode:
             own = sorted({str(need) for need in self._own_needs if need.versions and str(need) in output})
             note = f"; fedjob itself needs {', '.join(own)}" if own else ""

@@ -1,7 +1,8 @@
 """Import the job's packages before those of the image, in the pod's program and in all Pythons that it starts.
 
-Their folder itself is not on ``PYTHONPATH``. There, an old backport such as ``dataclasses`` would hide the standard
-library, and ``.pth`` files would be ignored.
+The installer copies this file into a subfolder of those packages, as the ``sitecustomize`` that Python runs at its
+start. The folder of the packages itself is not on ``PYTHONPATH``. There, an old backport such as ``dataclasses`` would
+hide the standard library, and ``.pth`` files would be ignored.
 """
 
 import os
@@ -18,14 +19,15 @@ def _add_packages(folder: str) -> None:
     site.addsitedir(folder)
 
 
-def _run_hidden_module() -> None:
+def _run_hidden_module(own_folder: str) -> None:
     """Run the image's own module of this name, if it has one."""
-    own_folder = os.path.dirname(__file__)  # noqa: PTH120 - importing pathlib would slow every start
     spec = PathFinder.find_spec(__name__, [entry for entry in sys.path if entry != own_folder])
     if spec and spec.loader:
         spec.loader.exec_module(module_from_spec(spec))
 
 
 if __name__ == "sitecustomize":
-    _add_packages(os.environ["FEDJOB_PACKAGES"])
-    _run_hidden_module()
+    _own_folder, _ = os.path.split(__file__)  # importing pathlib would slow every start
+    _packages, _ = os.path.split(_own_folder)
+    _add_packages(_packages)
+    _run_hidden_module(_own_folder)
