@@ -5,6 +5,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Mapping
+from contextlib import ExitStack
 from pathlib import Path
 
 from fedjob_protocol._user_code.archive import unpack
@@ -21,11 +22,14 @@ def enter_code_folder(environment: Mapping[str, str]) -> str:
     """
     home = environment.get("HOME", "")
     try:
-        folder = tempfile.mkdtemp(prefix="code-", dir=home if os.access(home, os.W_OK) else None)
-        if fetched := environment.get(FETCHED_VARIABLE):  # that volume is read-only
-            shutil.copytree(fetched, folder, dirs_exist_ok=True)
-        else:
-            write_archive(environment, Path(folder))
+        with ExitStack() as on_failure:
+            folder = tempfile.mkdtemp(prefix="code-", dir=home if os.access(home, os.W_OK) else None)
+            on_failure.callback(shutil.rmtree, folder, ignore_errors=True)
+            if fetched := environment.get(FETCHED_VARIABLE):  # that volume is read-only
+                shutil.copytree(fetched, folder, dirs_exist_ok=True)
+            else:
+                write_archive(environment, Path(folder))
+            on_failure.pop_all()
     except OSError as error:
         raise ValueError(f"cannot make a working folder with the code: {error}") from None
     os.chdir(folder)
