@@ -25,8 +25,7 @@ spec:
   clientGroups:
   - name: clients
     replicas: 5              # five pods
-    # gpus: 1                # GPUs of each client; they require another image (docs/operate/gpus.md):
-    # image: fedjob.invalid/client-cuda:0.5.0   # for the model softmax; mlp requires an image with PyTorch
+    # gpus: 1                # GPUs of each client (docs/operate/gpus.md)
     # image: …               # or your own, built FROM the client image, with `trainer: my_package.client:MyTrainer`
     # template: {…}          # PodTemplateSpec: node selectors, tolerations, volumes, resources
 

@@ -10,6 +10,8 @@ from typing import Final
 
 from fedjob._results.scheduling import scheduling_remedy
 from fedjob._results.workload import export_of
+from fedjob_operator._api.data_claims import CLAIM_FOLDER
+from fedjob_operator._api.status import has_opened_round_1
 from fedjob_operator._api.types import Phase, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.transfers import REMEDIES
@@ -199,13 +201,15 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         return remedy
     if cause is Reason.DATA_ERROR and (absent := _NO_FILE.search(message)):
         remedy = f"Mount a volume with {absent[1]} in `template`, or correct `data.path`."
+        if absent[1].startswith(CLAIM_FOLDER):
+            remedy = f"Put {absent[1]} on the claim, which is mounted at {CLAIM_FOLDER}, or correct `data.path`."
     has_started = status.start_time is not None
     if not has_started and _NEVER_SERVED.search(message) and _replaces_command(job):
         remedy += " Check that `command` and `args` in `template` start fedjob's program."
     if is_finished(status):  # --replace is only suggested if there is no model to lose
         return remedy if status.model else f"{remedy} Then submit the job again, with `--replace`."
     changes_pod_template = "`template" in remedy
-    if changes_pod_template and status.phase in (Phase.PENDING, Phase.SUSPENDED):
+    if changes_pod_template and (status.phase is Phase.SUSPENDED or not has_opened_round_1(status)):
         return f"{remedy} To change the pods, apply the manifest again."
     if changes_pod_template:
         return f"{remedy} To change the pods: `fedjob stop {target}`, apply the manifest, `fedjob resume {target}`."

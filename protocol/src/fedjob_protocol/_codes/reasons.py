@@ -364,7 +364,7 @@ class Reason(StrEnum):
         "InvalidPodTemplate",
         "The API server would refuse the pods of a template.",
         (
-            "Correct the field in the message; if the job has pods, suspend it first. An administrator can allow what "
+            "Correct the field in the message; after round 1, suspend the job first. An administrator can allow what "
             "the Pod Security Standard `restricted` forbids (`jobs.podSecurity`)."
         ),
         Trait.ACTIONABLE,

@@ -124,7 +124,10 @@ def test_a_refused_pod_leads_to_its_repair(refusal, remedy):
     job, _ = settled(ONE, seen().checked(refusal), platform=CLUSTER)
     assert remedy in description(job, "j", EPOCH).remedy
     assert "apply the manifest again" in description(job, "j", EPOCH).remedy
-    with_pods = job.model_copy(update={"status": job.status.model_copy(update={"phase": Phase.STARTING})})
+    starting = job.status.model_copy(update={"phase": Phase.STARTING})
+    assert "apply the manifest again" in description(job.model_copy(update={"status": starting}), "j", EPOCH).remedy
+    trained = starting.model_copy(update={"rounds": starting.rounds.model_copy(update={"committed": 1})})
+    with_pods = job.model_copy(update={"status": trained})
     assert "`fedjob stop j`, apply" in description(with_pods, "j", EPOCH).remedy
 
 
