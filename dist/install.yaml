@@ -671,7 +671,8 @@ spec:
                 type: object
               code:
                 description: 'Files of your trainer, and the packages that it needs.
-                  Immutable. Default: trainers are in the images.'
+                  May be corrected while the job is Pending; then immutable. Default:
+                  trainers are in the images.'
                 properties:
                   configMap:
                     description: 'ConfigMap with the files as an archive, under the

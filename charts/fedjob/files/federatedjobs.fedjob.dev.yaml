@@ -1041,8 +1041,8 @@ spec:
                     minLength: 1
                     maxLength: 253
               code:
-                description: 'Files of your trainer, and the packages that it needs. Immutable. Default: trainers are in the
-                  images.'
+                description: 'Files of your trainer, and the packages that it needs. May be corrected while the job is Pending;
+                  then immutable. Default: trainers are in the images.'
                 type: object
                 properties:
                   git:

@@ -360,7 +360,7 @@ class GitCode(GitSource):
 
 
 class CodeSpec(Message):
-    """Files of your trainer and your algorithm: from Git, or in an archive that `fedjob submit` sends. Immutable."""
+    """Files of your trainer and your algorithm: from Git, or in an archive that `fedjob submit` sends."""
 
     git: GitCode | None = Field(default=None, exclude_if=is_absent)
     """The code in a Git repository. Not for external groups. Default: the archive in configMap."""
@@ -462,7 +462,8 @@ class FederatedJobSpec(Message):
     stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, a script from
     Git, `training.localBaseline`, or a strategy with memory such as Scaffold."""
     code: CodeSpec | None = None
-    """Files of your trainer, and the packages that it needs. Immutable. Default: trainers are in the images."""
+    """Files of your trainer, and the packages that it needs. May be corrected while the job is Pending; then immutable.
+    Default: trainers are in the images."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
     results: Results | None = Field(default=None, exclude_if=is_absent)

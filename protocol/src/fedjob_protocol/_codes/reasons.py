@@ -128,7 +128,10 @@ class Reason(StrEnum):
     CANNOT_INSTALL_PACKAGES = (
         "CannotInstallPackages",
         "No versions meet `code.requirements`, a package cannot be built, or the index does not answer.",
-        "The message has uv's words. See `fedjob logs NAME --role code`.",
+        (
+            "Correct the name or loosen the version in the message, and apply the new commit or submit again. "
+            "`fedjob logs NAME --role code` has all of uv's output."
+        ),
         _ABOUT_CODE,
     )
     DATA_CLAIM_UNUSABLE = (

@@ -17,7 +17,7 @@ from fedjob_operator._core.scheduling.pods import release_pods
 from fedjob_operator._core.state.actions import CreatePod, ReadLog
 from fedjob_operator._core.state.conditions import judged, with_warning
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodRole, PodView, after
+from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView, after
 from fedjob_protocol._codes.reasons import REPORTED, Reason
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._user_code.packages.lock import lock_in_log
@@ -26,6 +26,9 @@ from fedjob_protocol._user_code.preparation import Receipt
 CODE_INCOMPLETE: Final = "CodeIncomplete"
 LOG_SECONDS: Final = 20
 """How long the operator tries to read the log with the lock."""
+_FETCH_FAILURES: Final = frozenset(
+    {Reason.REPOSITORY_UNREACHABLE, Reason.REPOSITORY_ACCESS_DENIED, Reason.COMMIT_NOT_FOUND, Reason.INVALID_CODE}
+)
 _TURNED_OFF: Final = (
     "spec.code.requirements: this cluster installs no packages; remove the field and use an image that has them, or "
     "ask an administrator to set the chart's value jobs.code.requirements"
@@ -56,7 +59,7 @@ def prepare_code(context: Context, accepted: FederatedJob) -> Step | None:
         return Step(status=judged(context, Reason.INVALID_SPEC, _TURNED_OFF), actions=release_pods(context))
     if pod := task.ended:
         return _conclude(context, known, pod)
-    state = _state(context, known, task.obstacle)
+    state = _state(context, known, task)
     step = Step(status=judged(context, state.reason, state.message), actions=release_pods(task.hidden()))
     return task.running(step, known.retry_at)
 
@@ -77,16 +80,18 @@ def _inputs_digest(job: FederatedJob) -> str:
     return digest_of("code", parts, groups or spec.aggregator.template)
 
 
-def _state(context: Context, known: CodeStatus, obstacle: Cause | None) -> Cause:
-    """Return what the status says. The last failure stays in it while the next pod tries again."""
+def _state(context: Context, known: CodeStatus, task: TaskPod) -> Cause:
+    """Return what the status says. The last failure stays in it until the next pod is past that step."""
+    obstacle = task.obstacle
+    has_requirements = context.spec.code and context.spec.code.requirements
+    is_locking = has_requirements and task.pod and task.pod.phase is PodPhase.READY  # its init container has fetched
     if obstacle and obstacle.reason in REPORTED:  # a step has failed, and the kubelet has yet to end the pod
         return obstacle
     if obstacle and obstacle.reason is not Reason.WAITING_FOR_CONTAINER:
         return Cause(reason=obstacle.reason, message=f"the pod that prepares the code: {obstacle.message}")
-    if known.problem:
+    if known.problem and not (is_locking and known.reason in _FETCH_FAILURES):
         reason = next((reason for reason in Reason if reason == known.reason), Reason.CRASHED)
         return Cause(reason=reason, message=known.problem)
-    has_requirements = context.spec.code and context.spec.code.requirements
     message = "fetching the code, and locking its requirements" if has_requirements else "fetching the code"
     return Cause(reason=Reason.PREPARING_CODE, message=message)
 

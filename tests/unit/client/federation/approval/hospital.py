@@ -77,6 +77,8 @@ OTHER_VALUES = {
 def variations(message):
     """Yield the path of each field, however deep, with a message that differs only there."""
     for name, value in message:
+        if type(message).model_fields[name].exclude:  # no message has it
+            continue
         inner = variations(value) if isinstance(value, BaseModel) else [("", _other(name, value))]
         for path, other in inner:
             yield f"{name}.{path}".strip("."), type(message).model_validate(dict(message) | {name: other})

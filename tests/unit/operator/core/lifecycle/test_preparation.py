@@ -81,6 +81,8 @@ def test_a_failure_stays_in_the_status_while_pods_try_again_until_the_deadline()
     assert keys(step) == {"delete/code/0/0"}
     job, step = on_cluster(job, seconds=899)
     assert (job.status.reason, job.status.message, keys(step)) == ("CommitNotFound", "not our ref", {"create/code/0/1"})
+    locking = seen().pod(pod(PodRole.CODE, ordinal=1))
+    assert on_cluster(job, locking, 899)[0].status.reason == Reason.PREPARING_CODE
     status = on_cluster(job, seconds=900)[0].status
     assert (status.phase, status.reason) == (Phase.FAILED, Reason.COMMIT_NOT_FOUND)
 
