@@ -1,4 +1,4 @@
-# The same make targets as in .ci/run, in parallel jobs.
+# The make targets of .ci/run and some more, in parallel jobs.
 name: ci
 
 on:
