@@ -671,8 +671,9 @@ spec:
                 type: object
               code:
                 description: 'Files of your trainer, and the packages that it needs.
-                  May be corrected while the job is Pending; then immutable. Default:
-                  trainers are in the images.'
+                  May be corrected while the job is Pending, and code from Git until
+                  the job has `status.startTime`; then immutable. Default: trainers
+                  are in the images.'
                 properties:
                   configMap:
                     description: 'ConfigMap with the files as an archive, under the
@@ -4191,11 +4192,13 @@ spec:
             e.group != g.name || g.replicas <= e.count))))'
         - fieldPath: .spec.code
           message: cannot be changed once the job is accepted or has ended; create
-            a new job
+            a new job (code from Git can be corrected until the job has started)
           reason: FieldValueForbidden
           rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status)
             || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            && !has(self.status.completionTime)) || (self.spec.?code.?git.hasValue()
+            && oldSelf.spec.?code.?git.hasValue() && !has(self.status.startTime) &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
         - fieldPath: .spec.objectStore
           message: cannot be changed once the job is accepted or has ended; create
             a new job

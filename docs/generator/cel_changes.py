@@ -33,6 +33,11 @@ _IS_BEFORE_ROUND_1: Final = (
 )
 """The twin of `has_opened_round_1`, for a job that has not ended."""
 _MAY_CHANGE_PODS: Final = f"{_IS_SUSPENDED} || {_IS_BEFORE_ROUND_1}"
+_MAY_CORRECT_CODE: Final = (
+    "(self.spec.?code.?git.hasValue() && oldSelf.spec.?code.?git.hasValue() && "
+    "!has(self.status.startTime) && !has(self.status.volume) && !has(self.status.completionTime))"
+)
+"""The twin of `may_correct_code`, for code from Git."""
 _IS_STATUS_WRITE: Final = "!has(oldSelf.status) || self.status != oldSelf.status"
 """No request changes both status and spec."""
 _IS_COMPLETE: Final = (
@@ -93,6 +98,9 @@ def _field_rule(path: str) -> Validation:
     rule = f"[self{selection}] == [oldSelf{selection}]"
     if path == "spec.managedBy":  # it decides which controller may accept the job
         message = "cannot be changed"
+    elif path == "spec.code":
+        rule = f"{rule} || {_IS_PENDING} || {_MAY_CORRECT_CODE}"
+        message = f"{_FIXED} (code from Git can be corrected until the job has started)"
     elif WHILE_SUSPENDED.fullmatch(path):
         rule = f"{rule} || {_IS_PENDING} || {_MAY_CHANGE_PODS}"
         message = _FIXED_WITH_PODS

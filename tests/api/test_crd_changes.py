@@ -108,6 +108,16 @@ def test_pods_can_be_corrected_until_round_1_has_opened(api_server, status):
     assert fields(job.replace(clientGroups=[{**GROUP, "trainer": "own:Other"}])) == {"spec.clientGroups"}
 
 
+def test_code_from_git_can_be_corrected_until_the_job_has_started(api_server):
+    first, second = ({"git": {"url": "https://example.org/a", "commit": letter * 40}} for letter in "ab")
+    job = Job(api_server, code=first)
+    job.write_status(currentRound=None).ok()
+    job.replace(code=second).ok()
+    assert fields(job.replace(code={"configMap": "a", "digest": f"sha256:{'0' * 64}"})) == {"spec.code"}
+    job.write_status(startTime="2026-01-01T00:00:00Z").ok()
+    assert fields(job.replace(code=second)) == {"spec.code"}
+
+
 def test_groups_keep_their_order(api_server):
     one, two = ({"name": name, "replicas": 1} for name in "ab")
     answer = Job(api_server, clientGroups=[one, two]).replace(clientGroups=[two, one])

@@ -1041,8 +1041,8 @@ spec:
                     minLength: 1
                     maxLength: 253
               code:
-                description: 'Files of your trainer, and the packages that it needs. May be corrected while the job is Pending;
-                  then immutable. Default: trainers are in the images.'
+                description: 'Files of your trainer, and the packages that it needs. May be corrected while the job is Pending,
+                  and code from Git until the job has `status.startTime`; then immutable. Default: trainers are in the images.'
                 type: object
                 properties:
                   git:
@@ -3675,8 +3675,10 @@ spec:
           reason: FieldValueForbidden
           fieldPath: .spec.clientGroups
         - rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || (self.spec.?code.?git.hasValue() && oldSelf.spec.?code.?git.hasValue()
+            && !has(self.status.startTime) && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job (code from Git can be corrected
+            until the job has started)
           reason: FieldValueForbidden
           fieldPath: .spec.code
         - rule: '[self.?spec.?objectStore] == [oldSelf.?spec.?objectStore] || !has(self.status) || (self.status.?layout.orValue([]).size()

@@ -9,12 +9,14 @@ from typing import Any
 
 from fedjob._cluster.kept import UNKNOWN
 from fedjob._results.weights import counts_examples
+from fedjob_operator._api.code import groups_with_code
 from fedjob_operator._api.examples import examples_kind, spelt_classes
 from fedjob_operator._api.resolve import algorithm_name
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._report.job_results import named_survey
 from fedjob_operator._report.privacy import privacy_document
+from fedjob_operator._report.settings import shown_arguments
 from fedjob_protocol._numerics.tensors import Header
 from fedjob_protocol._storage.own_model import OwnModel
 from fedjob_protocol._tables.csv_columns import hashed
@@ -55,7 +57,7 @@ def model_card(
 
 
 def _code(job: FederatedJob) -> dict[str, Any]:
-    """Name the commit of the code, and the lock of the packages that pods have added to their image."""
+    """Name the commit of the code, how it was run, and the lock of the packages that pods have added to their image."""
     code = job.spec.code
     lock = job.status.code.lock if job.status.code else None
     entries: dict[str, Any] = {}
@@ -63,7 +65,14 @@ def _code(job: FederatedJob) -> dict[str, Any]:
         entries["git"] = code.git.model_dump(include={"url", "commit", "path"})
     if lock is not None:
         entries["lock"] = lock.splitlines()
-    return {"code": entries} if entries else {}
+    if not entries:
+        return {}
+    groups = [
+        {"name": group.name, "trainer": group.trainer, "args": shown_arguments(job.spec, group), "image": group.image}
+        for group in groups_with_code(job.spec)
+    ]
+    images = dump(job.status.images) if job.status.images else None
+    return {"code": {**entries, "groups": groups, "defaultImages": images}}
 
 
 def _link(record: RoundRecord) -> dict[str, Any]:

@@ -37,9 +37,9 @@ def spec_record(spec: FederatedJobSpec) -> str:
 
 
 def pod_fields(spec: FederatedJobSpec) -> list[object]:
-    """Return the values of the fields in `WHILE_SUSPENDED`."""
+    """Return the values of the fields in `WHILE_SUSPENDED`, and the code."""
     groups = [(group.gpus, group.image, group.template) for group in spec.client_groups]
-    return [*groups, spec.evaluation.gpus, spec.evaluation.template, spec.aggregator.template]
+    return [*groups, spec.evaluation.gpus, spec.evaluation.template, spec.aggregator.template, spec.code]
 
 
 def checked_record(record: str) -> str:
@@ -58,6 +58,7 @@ def spec_in_effect(
     *,
     has_training_ended: bool = False,
     is_before_round_1: bool = False,
+    may_correct_code: bool = False,
 ) -> tuple[FederatedJobSpec, tuple[str, ...]]:
     """Return the accepted spec with the allowed edits, and the paths of the fields whose edits are ignored.
 
@@ -67,12 +68,14 @@ def spec_in_effect(
         phase: The phase in the status.
         has_training_ended: Whether the job only waits for its results to be written.
         is_before_round_1: Whether the job is unfinished, and has not opened round 1.
+        may_correct_code: Whether code from Git may be replaced by other code from Git.
     """
     if record == spec_record(edited):
         return edited, ()
     accepted = FederatedJobSpec.model_validate_json(record)
     merge = _Merge(
         may_change_pods=is_before_round_1 or phase is Phase.SUSPENDED or accepted.suspend or edited.suspend,
+        may_change_code=may_correct_code and all(spec.code and spec.code.git for spec in (accepted, edited)),
         is_finished=phase in (Phase.COMPLETE, Phase.FAILED),
         has_training_ended=has_training_ended,
         ignored=[],
@@ -86,6 +89,7 @@ class _Merge:
     """Chooses between the accepted and the edited value of each field."""
 
     may_change_pods: bool
+    may_change_code: bool
     is_finished: bool
     has_training_ended: bool
     ignored: list[str]
@@ -107,6 +111,8 @@ class _Merge:
     def _is_allowed(self, path: str, accepted: object, edited: object) -> bool:
         if _UNTIL_THE_END.fullmatch(path):
             return not self.is_finished and not self.has_training_ended
+        if path == "spec.code":
+            return self.may_change_code
         if path == "spec.results":
             return not self.is_finished
         if WHILE_SUSPENDED.fullmatch(path):

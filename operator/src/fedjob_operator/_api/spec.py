@@ -462,8 +462,8 @@ class FederatedJobSpec(Message):
     stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, a script from
     Git, `training.localBaseline`, or a strategy with memory such as Scaffold."""
     code: CodeSpec | None = None
-    """Files of your trainer, and the packages that it needs. May be corrected while the job is Pending; then immutable.
-    Default: trainers are in the images."""
+    """Files of your trainer, and the packages that it needs. May be corrected while the job is Pending, and code
+    from Git until the job has `status.startTime`; then immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
     results: Results | None = Field(default=None, exclude_if=is_absent)

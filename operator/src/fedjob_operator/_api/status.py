@@ -820,6 +820,11 @@ def has_opened_round_1(status: FederatedJobStatus) -> bool:
     return is_open or status.rounds.committed > 0
 
 
+def may_correct_code(status: FederatedJobStatus) -> bool:
+    """Return whether nothing depends on the job's code yet: no initial model, and no earlier job's rounds."""
+    return status.start_time is None and status.volume is None and status.completion_time is None
+
+
 def training_end(status: FederatedJobStatus) -> TrainingEnd | None:
     """Return how the training has ended, if the job only waits for its results to be written."""
     return status.results.training_end if status.results else None

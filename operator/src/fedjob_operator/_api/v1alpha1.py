@@ -8,7 +8,7 @@ from typing_extensions import override
 
 from fedjob_operator._api.accepted_spec import spec_in_effect
 from fedjob_operator._api.spec import FederatedJobSpec, _ListedSites
-from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, training_end
+from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, may_correct_code, training_end
 from fedjob_operator._api.types import Counter, Label, ObjectName, Text, Time
 from fedjob_protocol.wire import Answer, Message
 
@@ -126,6 +126,7 @@ class FederatedJob(Message):
             job.status.phase,
             has_training_ended=training_end(job.status) is not None,
             is_before_round_1=job.status.completion_time is None and not has_opened_round_1(job.status),
+            may_correct_code=may_correct_code(job.status),
         )
         job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
         return job.model_copy(update={"spec": spec})

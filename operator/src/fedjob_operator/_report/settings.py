@@ -31,7 +31,7 @@ def training_settings(results: JobResults) -> dict[str, Any]:
         "data": _data(spec),
         "model": _model(spec),
         **_by_group("trainer", groups, [group.trainer for group in groups]),
-        **_by_group("args", groups, [_arguments(spec, group) for group in groups]),
+        **_by_group("args", groups, [shown_arguments(spec, group) for group in groups]),
         **_local_training(results),
         "strategy": dump(spec.strategy),
         "clients": len(client_indices(results.job.status.layout)) or sum(map(group_size, groups)),
@@ -78,7 +78,7 @@ def _by_group(name: str, groups: Sequence[ClientGroup], values: Sequence[str | N
     return {f"{name} of {group.name}": value for group, value in zip(groups, values, strict=True)}
 
 
-def _arguments(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
+def shown_arguments(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
     """Return a script's arguments as a shell takes them. Those of one group may name files that others must not see."""
     if not group.args:
         return None

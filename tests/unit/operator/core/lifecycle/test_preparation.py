@@ -133,6 +133,17 @@ def test_a_job_that_continues_a_volume_keeps_its_lock():
     assert keys(step) == {"create/aggregator/0/0"}
 
 
+def test_another_commit_is_taken_until_the_job_has_started():
+    job, _ = prepared(JOB)
+    other = {"git": GIT | {"commit": "b" * 40}, "requirements": "needs.txt"}
+    corrected, step = on_cluster(applied(job, code=other), seen().starting(0))
+    assert keys(step) == {"delete/client/0/0"}
+    corrected, step = on_cluster(corrected)
+    assert (corrected.spec.code.git.commit, keys(step)) == ("b" * 40, {"create/code/0/1"})
+    started = job.model_copy(update={"status": job.status.model_copy(update={"start_time": at(0)})})
+    assert applied(started, code=other).ignored_edits == ("spec.code.git.commit",)
+
+
 def selecting(**labels):
     return [{"name": "clients", "replicas": 2, "template": {"spec": {"nodeSelector": labels}}}]
 
