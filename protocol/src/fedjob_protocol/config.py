@@ -57,6 +57,8 @@ POD_IPS_VARIABLE: Final = "FEDJOB_POD_IPS"
 
 The operator cannot simply pass ``::`` as the address, since older programs would fail on a node without IPv6.
 """
+CLAIM_FOLDER: Final = "/fedjob-data"
+"""Mount path of ``data.claimName`` in a pod."""
 MAX_TERMINATION_MESSAGE = 2048
 ONE_THREAD: Final = dict.fromkeys(
     ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS"), "1"

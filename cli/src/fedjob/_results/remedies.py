@@ -10,7 +10,6 @@ from typing import Final
 
 from fedjob._results.scheduling import scheduling_remedy
 from fedjob._results.workload import export_of
-from fedjob_operator._api.data_claims import CLAIM_FOLDER
 from fedjob_operator._api.status import has_opened_round_1, may_correct_code
 from fedjob_operator._api.types import Phase, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -19,6 +18,7 @@ from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol._codes.reasons import ACTIONABLE, Reason
 from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN
+from fedjob_protocol.config import CLAIM_FOLDER
 
 _CONSEQUENCES: Final = frozenset(
     {

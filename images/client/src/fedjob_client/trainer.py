@@ -24,7 +24,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
-from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
+from fedjob_protocol.config import CLAIM_FOLDER, DataConfig, Device, ModelConfig, Role
 from fedjob_protocol.training import TrainingConfig
 
 Params: TypeAlias = dict[str, Array]
@@ -174,7 +174,10 @@ class ClientContext:
         """Return the file or folder of ``data.path``; for an object's URL, a local copy."""
         if self.data.path is None:
             raise DataError("the trainer needs data.path, but the manifest has none; add it")
-        return Path(local_copy(self.data.path))
+        path = Path(local_copy(self.data.path))
+        if path.is_relative_to(CLAIM_FOLDER) and Path(CLAIM_FOLDER).is_dir() and not path.exists():
+            raise DataError(f"{path}: there is no such file on the claim; correct data.path")
+        return path
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's dataset; raise `DataError` if it cannot be used."""

@@ -1,15 +1,11 @@
 """The data of a pod on a PersistentVolumeClaim: where ``data.claimName`` is mounted, and the paths that follow."""
 
 from posixpath import normpath
-from typing import Final
 
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
-from fedjob_protocol.config import DataSpec
-
-CLAIM_FOLDER: Final = "/fedjob-data"
-"""Mount path of the claim."""
+from fedjob_protocol.config import CLAIM_FOLDER, DataSpec
 
 
 def data_of_programs(spec: FederatedJobSpec) -> dict[str, DataSpec]:

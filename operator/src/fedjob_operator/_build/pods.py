@@ -13,7 +13,6 @@ from signal import SIGTERM
 from typing import Any, Final
 
 from fedjob_operator._api.code import groups_with_code
-from fedjob_operator._api.data_claims import CLAIM_FOLDER
 from fedjob_operator._api.resolve import federation_of, has_tls
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import INIT_FOLDER, ClientGroup, Evaluation
@@ -74,6 +73,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, gpus_variable
 from fedjob_protocol._user_code.settings import ConfigWithCode
 from fedjob_protocol.config import (
+    CLAIM_FOLDER,
     CONFIG_VARIABLE,
     LOG_FIELDS_VARIABLE,
     LOG_FORMAT_VARIABLE,

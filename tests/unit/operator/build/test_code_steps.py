@@ -174,6 +174,7 @@ EXTERNAL = {"name": "sites", "external": {"federation": "all"}, "trainer": "trai
             {"clientGroups": [EXTERNAL], "code": None, "data": {"name": "a", "claimName": "a"}},
             "spec.clientGroups[0].data.claimName",
         ),
+        ({"evaluation": {}, "data": None}, "spec.evaluation.data"),
         ({"code": {"requirements": "needs.txt"}}, "spec.code.requirements"),
         ({"code": {"git": GIT | {"url": "file:///team"}}}, "spec.code.git.url"),
         ({"clientGroups": [GROUP | {"trainer": None}]}, "spec.code.git"),
