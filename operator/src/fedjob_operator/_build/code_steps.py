@@ -133,7 +133,7 @@ def complete_steps(spec: Document, program: Document, settings: JobSettings) -> 
         return
     context = as_object(program.get("securityContext"))
     resources = as_object(program.get("resources"))
-    inherited = {
+    inherited: Document = {
         **{name: program[name] for name in ("image", "imagePullPolicy") if name in program},
         **_from_chart(spec, program["name"], settings),
         "securityContext": {name: context[name] for name in _IDENTITY if name in context},
