@@ -25,7 +25,7 @@ from fedjob_protocol._user_code.sources import GitSource
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE
 
 PATIENCE_SECONDS: Final = 300
-"""How long each later pod tries to reach the repository and the index."""
+"""Time in which each later pod retries the repository and the index."""
 _FILES: Final = "fedjob-code"
 _SOURCE: Final = "fedjob-source"
 """The Secret, or the ConfigMap with the archive."""

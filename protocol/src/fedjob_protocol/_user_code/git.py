@@ -128,7 +128,9 @@ class _Repository:
                 return f"nothing within {FETCH_SECONDS} s"
             output.seek(0)
             message = quoted(output.read(1 << 16).decode(errors="replace"))
-        return message or f"exit code {process.returncode}" if process.returncode else None
+        if process.returncode == 0:
+            return None
+        return message or f"exit code {process.returncode}"
 
     def _await(self, process: subprocess.Popen[bytes]) -> bool:
         deadline = time.monotonic() + FETCH_SECONDS

@@ -26,7 +26,7 @@ class GitAccess:
     variables: Mapping[str, str]
     settings: Mapping[str, str] = field(default_factory=dict)
     remedy: str
-    """What to do if the server denies access."""
+    """The advice for a denied request."""
 
 
 OWN_ACCESS: Final = GitAccess(

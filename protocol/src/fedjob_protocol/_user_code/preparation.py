@@ -1,4 +1,4 @@
-"""What the operator tells the containers that prepare a pod's code, and what the last of them reports.
+"""The task of the containers that prepare a pod's code, and their receipt.
 
 A job with ``code.git`` or ``code.requirements`` has up to three such steps, which `steps` runs:
 
@@ -39,7 +39,7 @@ class CodeTask(Answer):
     checks_requirements: bool = True
     """False for a pod that only adds the lock to another image than the one for which it was made."""
     patience_seconds: int = 0
-    """How long to try again, if a server fails."""
+    """Time limit for retries after a server has failed."""
 
 
 def files_in(volume: str) -> str:

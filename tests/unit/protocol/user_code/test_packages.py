@@ -22,7 +22,6 @@ from tests.support.git_server import commit_files, git_handler, serving
 from tests.support.package_index import Index
 
 UV = Path(sys.executable).with_name("uv")
-pytestmark = pytest.mark.skipif(not UV.exists(), reason="this environment has no uv")
 
 
 @pytest.fixture

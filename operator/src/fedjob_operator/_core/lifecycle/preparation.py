@@ -25,7 +25,7 @@ from fedjob_protocol._user_code.preparation import Receipt
 
 CODE_INCOMPLETE: Final = "CodeIncomplete"
 LOG_SECONDS: Final = 20
-"""How long the operator tries to read the log with the lock."""
+"""Time limit for reading the log with the lock."""
 _FETCH_FAILURES: Final = frozenset(
     {Reason.REPOSITORY_UNREACHABLE, Reason.REPOSITORY_ACCESS_DENIED, Reason.COMMIT_NOT_FOUND, Reason.INVALID_CODE}
 )
