@@ -664,6 +664,14 @@ spec:
                     - Wait
                     - Fail
                     default: Wait
+                  onSilence:
+                    description: 'Action when a participant gives no sign of life: Wait (until the deadline) or LeaveOut (go
+                      on without it, if minReports and the sites allow that, which changes the model). Immutable. Default
+                      Wait.'
+                    type: string
+                    enum:
+                    - Wait
+                    - LeaveOut
                 default:
                   overSelect: 0
                   deadlineSeconds: 3600
@@ -769,6 +777,32 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 64
+                    training:
+                      description: 'The amount of training of this group''s clients in one round, so that faster clients need
+                        not wait for slower ones. Immutable. Default: as in `spec.training`.'
+                      type: object
+                      properties:
+                        localSteps:
+                          description: 'Steps of the optimizer in one round, in place of epochs. Default: as in `spec.training`.'
+                          type: integer
+                          minimum: 1
+                          maximum: 1000000
+                        epochs:
+                          description: 'Passes over the client''s data in one round, in place of localSteps. Default: as in
+                            `spec.training`.'
+                          type: integer
+                          minimum: 1
+                          maximum: 1000000
+                        batchSize:
+                          description: 'Examples per step. Default: as in `spec.training`.'
+                          type: integer
+                          minimum: 1
+                          maximum: 10000000
+                    stateless:
+                      description: 'Declares that the trainer keeps nothing between rounds, and that each worker can read
+                        the data of all clients of the group. The workers then share each round''s clients evenly. Immutable.
+                        Default: true for built-in models.'
+                      type: boolean
                     device:
                       description: 'Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable.
                         Default Auto.'
@@ -2121,6 +2155,28 @@ spec:
                       minimum: 0
                       maximum: 9999
                     x-kubernetes-list-type: atomic
+                  silent:
+                    description: Clients that give no sign of life, by index.
+                    type: array
+                    maxItems: 10000
+                    items:
+                      description: A client that gives no sign of life.
+                      type: object
+                      properties:
+                        client:
+                          description: Index of the client.
+                          type: integer
+                          minimum: 0
+                          maximum: 9999
+                        since:
+                          description: Time of its last sign of life.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                      required:
+                      - client
+                      - since
+                    x-kubernetes-list-type: atomic
               endedPods:
                 description: Failed pods that are deleted to free their resources. They count like failed pods that are kept.
                 type: array
@@ -2452,6 +2508,28 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+              givingWay:
+                description: Set while the job shares too few GPUs with other jobs.
+                type: object
+                properties:
+                  since:
+                    description: Start of the trial.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                required:
+                - since
+              utilization:
+                description: The share of the clients' time that went into training, and the largest cause of waiting.
+                type: object
+                properties:
+                  busy:
+                    description: Share of the clients' time that went into training.
+                    type: number
+                    minimum: 0
+                    maximum: 1
+                required:
+                - busy
               summary:
                 description: Columns of `kubectl get`.
                 type: object
@@ -3601,6 +3679,11 @@ spec:
           message: cannot be changed once the job is accepted or has ended; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.onQuorumLoss
+        - rule: '[self.?spec.?roundPolicy.?onSilence] == [oldSelf.?spec.?roundPolicy.?onSilence] || !has(self.status) || (self.status.?layout.orValue([]).size()
+            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
+          message: cannot be changed once the job is accepted or has ended; create a new job
+          reason: FieldValueForbidden
+          fieldPath: .spec.roundPolicy.onSilence
         - rule: '[self.?spec.?minClients] == [oldSelf.?spec.?minClients] || !has(self.status) || (self.status.?layout.orValue([]).size()
             == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
           message: cannot be changed once the job is accepted or has ended; create a new job
@@ -3630,9 +3713,11 @@ spec:
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image))
             && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) && (self.spec.clientGroups.map(g,
             g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses)
-            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
-            g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?training) == oldSelf.spec.clientGroups.map(g,
+            g.?training)) && (self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless))
+            && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus))
             && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) && (self.spec.clientGroups.map(g,
             g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
@@ -3665,10 +3750,13 @@ spec:
             g.?args)) ? ''args of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
             g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses of a group
             cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device of a group cannot be changed once the job
-            is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') ==
-            ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) < 1 &&
-            (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            g.?training) == oldSelf.spec.clientGroups.map(g, g.?training)) ? ''training of a group cannot be changed once
+            the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g,
+            g.?stateless)) ? ''stateless of a group cannot be changed once the job is accepted or has ended; create a new
+            job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device
+            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus))
             ? ''gpus of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
             g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed

@@ -68,6 +68,17 @@ class TrainingSettings(Message):
     only by rounding. Default false."""
 
 
+class GroupTraining(Message):
+    """Settings of the local training in which a group of clients may differ from the others."""
+
+    local_steps: Annotated[int, Whole(1, 1_000_000)] | None = Field(default=None, exclude_if=is_absent)
+    """Steps of the optimizer in one round, in place of epochs. Default: as in `spec.training`."""
+    epochs: Annotated[int, Whole(1, 1_000_000)] | None = Field(default=None, exclude_if=is_absent)
+    """Passes over the client's data in one round, in place of localSteps. Default: as in `spec.training`."""
+    batch_size: Annotated[int, Whole(1, 10_000_000)] | None = Field(default=None, exclude_if=is_absent)
+    """Examples per step. Default: as in `spec.training`."""
+
+
 class TrainingConfig(TrainingSettings):
     """Hyperparameters of one local training. The learning rate schedule has already been applied."""
 

@@ -29,6 +29,7 @@ from fedjob_operator._api.types import (
     ObjectiveMode,
     ObjectName,
     OnQuorumLoss,
+    OnSilence,
     Quantity,
     RoundNumber,
     Seconds,
@@ -46,7 +47,7 @@ from fedjob_protocol._user_code.sources import CodePath, GitSource
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig, ScriptArguments, TorchrunProcesses
-from fedjob_protocol.training import TrainingSettings
+from fedjob_protocol.training import GroupTraining, TrainingSettings
 from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole, is_absent
 
 
@@ -179,6 +180,9 @@ class RoundPolicy(Message):
     client: then the same participants try again after 10 s, then 60 s. Immutable. Default 3."""
     on_quorum_loss: OnQuorumLoss = OnQuorumLoss.WAIT
     """Action after maxAttempts: Wait (until enough clients are back) or Fail. Immutable. Default Wait."""
+    on_silence: OnSilence | None = Field(default=None, exclude_if=is_absent)
+    """Action when a participant gives no sign of life: Wait (until the deadline) or LeaveOut (go on without it, if
+    minReports and the sites allow that, which changes the model). Immutable. Default Wait."""
 
 
 class SecretRef(Message):
@@ -255,6 +259,12 @@ class ClientGroup(Message):
     torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)
     """Run the script in `trainer` under torchrun, with this many processes for each client. Immutable. Default: plain
     Python runs the script."""
+    training: GroupTraining | None = Field(default=None, exclude_if=is_absent)
+    """The amount of training of this group's clients in one round, so that faster clients need not wait for slower
+    ones. Immutable. Default: as in `spec.training`."""
+    stateless: Bool | None = Field(default=None, exclude_if=is_absent)
+    """Declares that the trainer keeps nothing between rounds, and that each worker can read the data of all clients of
+    the group. The workers then share each round's clients evenly. Immutable. Default: true for built-in models."""
     device: Device = Device.AUTO
     """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0

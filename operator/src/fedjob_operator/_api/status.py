@@ -9,6 +9,8 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field
 
 from fedjob_operator._api.accepted_spec import checked_record
+from fedjob_operator._api.giving_way import GivingWay
+from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.types import (
     MAX_CLIENTS,
     MAX_GROUPS,
@@ -28,6 +30,7 @@ from fedjob_operator._api.types import (
     Text,
     Time,
 )
+from fedjob_operator._api.utilization import Utilization
 from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._tables.csv_columns import CsvColumns
@@ -303,6 +306,8 @@ class Clients(Answer):
     """Clients whose running pods were replaced, by index."""
     overdue: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
     """Indices of clients that missed the last deadline. After two in a row, a client is replaced."""
+    silent: tuple[SilentClient, ...] | None = Field(default=None, max_length=MAX_CLIENTS, exclude_if=is_absent)
+    """Clients that give no sign of life, by index."""
 
 
 class LayoutEntry(Answer):
@@ -754,6 +759,10 @@ class FederatedJobStatus(Answer):
     """The current attempt to start the job; unset once the first round is open."""
     gpus: Gpus | None = None
     """Number of GPUs; unset if none are requested."""
+    giving_way: GivingWay | None = Field(default=None, exclude_if=is_absent)
+    """Set while the job shares too few GPUs with other jobs."""
+    utilization: Utilization | None = Field(default=None, exclude_if=is_absent)
+    """The share of the clients' time that went into training, and the largest cause of waiting."""
     summary: Summary | None = None
     """Columns of `kubectl get`."""
     metrics: tuple[Metric, ...] = Field(default=(), max_length=MAX_METRICS)

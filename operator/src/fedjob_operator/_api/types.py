@@ -57,6 +57,13 @@ class OnQuorumLoss(StrEnum):
     FAIL = "Fail"
 
 
+class OnSilence(StrEnum):
+    """Reactions to a participant that gives no sign of life."""
+
+    WAIT = "Wait"
+    LEAVE_OUT = "LeaveOut"
+
+
 class LateJoiners(StrEnum):
     """Treatment of clients that were not ready at the start."""
 
