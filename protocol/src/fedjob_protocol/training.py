@@ -78,6 +78,15 @@ class GroupTraining(Message):
     batch_size: Annotated[int, Whole(1, 10_000_000)] | None = Field(default=None, exclude_if=is_absent)
     """Examples per step. Default: as in `spec.training`."""
 
+    def overrides(self) -> dict[str, int | None]:
+        """Return the fields of `TrainingSettings` that this replaces. Steps and epochs replace each other."""
+        fields: dict[str, int | None] = {}
+        if self.local_steps or self.epochs:
+            fields |= {"local_steps": self.local_steps, "epochs": self.epochs or 1}
+        if self.batch_size:
+            fields["batch_size"] = self.batch_size
+        return fields
+
 
 class TrainingConfig(TrainingSettings):
     """Hyperparameters of one local training. The learning rate schedule has already been applied."""

@@ -11,13 +11,14 @@ so a client recognises a repeated task, and uploads again without training again
 from collections.abc import Sequence
 from typing import Any
 
+from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, traits
 from fedjob_operator._api.status import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.selection import init_seed, training_seed
 from fedjob_operator._core.scheduling.startup import model_origin
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
-from fedjob_operator._core.state.clients import pod_clients
+from fedjob_operator._core.state.clients import client_group, pod_clients
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodView
 from fedjob_operator._core.steps.csv_columns import with_columns
@@ -84,7 +85,7 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     Raises:
         pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
     """
-    training = job.spec.training
+    training = training_of(job.spec, client_group(job, index))
     mu = built_in_parameter(job.spec.strategy, "mu", 0.0)  # FedProx: Li et al., MLSys 2020, equation 2
     rate = learning_rate(job.spec, round_number)
     recovery = job.status.divergence.recovery if job.status.divergence else None

@@ -13,7 +13,7 @@ from tests.support.builders import a_job
 
 def a_job_with(schedule=None, *, rate=0.8, rounds=10, **fields):
     training = {"learningRate": rate} | ({"learningRateSchedule": schedule} if schedule else {})
-    return a_job().rounds(rounds).having(training=training, **fields).build()
+    return a_job().rounds(rounds).having(training=training, **fields).accepted().build()
 
 
 def rates(schedule, **fields):
