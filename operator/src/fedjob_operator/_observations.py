@@ -127,7 +127,7 @@ class Observations:
             case _, OriginSeen():
                 self.update(origin=answer)
             case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
-                self._set_replica(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
+                self._set_replica(action.pod.incarnation, _first_seen(answer))
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
@@ -288,14 +288,22 @@ class Observations:
         if replica.state.boot_id != view.boot_id:
             self._set_replica(incarnation, None)  # restarted in place: read its state again
             return
-        before = replica.round
+        before = replica.held if view.is_held else replica.round
         is_newer = before is None or (view.round, view.attempt) >= (before.round, before.attempt)
-        self._set_replica(
-            incarnation, ReplicaSeen(state=_committed(replica.state, view), round=view if is_newer else before)
-        )
+        newest = view if is_newer else before
+        if view.is_held:
+            self._set_replica(incarnation, replace(replica, held=newest))
+            return
+        self._set_replica(incarnation, replace(replica, state=_committed(replica.state, view), round=newest))
         if is_newer:
             # Calls about earlier rounds are never repeated.
             self._keep_failures(lambda _, failure: failure.round is None or failure.round >= view.round)
+
+
+def _first_seen(state: AggregatorState) -> ReplicaSeen:
+    if state.current is not None and state.current.is_held:
+        return ReplicaSeen(state=state, held=state.current)
+    return ReplicaSeen(state=state, round=state.current)
 
 
 def _round_of(action: Action) -> int | None:

@@ -288,6 +288,9 @@ class RoundSpec(Message):
     """Secure sums and differential privacy. An older aggregator refuses the field, and so the job."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
     """The type that tensors of an update may have instead of float32. An older aggregator refuses the field."""
+    is_held: bool = Field(default=False, exclude_if=is_absent)
+    """Take updates, but do not close until the same request comes without this field. Meanwhile the round before can
+    still get its evaluation. An older aggregator refuses the field."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "RoundSpec":
@@ -602,6 +605,13 @@ class RoundView(Answer):
     """In round 0, until it is committed: the size of the initial model, once its upload has begun."""
     restarted: ClientIndex | None = Field(default=None, exclude_if=is_absent)
     """The party whose restart during the queries has ended the attempt. Nobody has failed, so another can follow."""
+    held_for: tuple[ClientIndex, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The participants of an attempt that was opened as held, until it is released."""
+
+    @property
+    def is_held(self) -> bool:
+        """True if the attempt cannot close yet."""
+        return self.held_for is not None
 
 
 class CheckpointInfo(Answer):

@@ -1,5 +1,6 @@
 """Invariants of every schedule, regardless of faults."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 
@@ -67,7 +68,10 @@ class Invariants:
         self._late: tuple[int, ...] = ()
         self._intents: dict[Intent, tuple[int, ...]] = {}
         self._drawn: dict[tuple[int, int], tuple[int, ...]] = {}
-        self._trained: set[tuple[str, int, int]] = set()
+        self._trained = Counter[tuple[str, int, int]]()
+        self.held: set[int] = set()
+        """The rounds that have begun during an evaluation."""
+        self._recovered: int | None = None
         self._models: list[np.ndarray | None] = []
         self.records: list[RoundRecord] = []
 
@@ -111,7 +115,9 @@ class Invariants:
 
     def started(self, action: Action, job: FederatedJob) -> None:
         """Check that the intent of an effect was written first, in this term or an earlier one."""
-        if isinstance(action, OpenRound):
+        if isinstance(action, OpenRound | StartTask) and action.round == job.status.rounds.committed + 2:
+            self._check_head_start(action)
+        elif isinstance(action, OpenRound):
             clients = tuple(participant.client for participant in action.spec.participants)
             self._check_intent((action.spec.term, action.round, action.spec.attempt), clients)
         elif isinstance(action, StartTask):
@@ -119,6 +125,15 @@ class Invariants:
             self._check_intent((goal.term, action.round, goal.attempt), None)
         if job.status.current_round is not None:
             require(job.status.term >= 1, "an effect before any claim")
+
+    def _check_head_start(self, action: OpenRound | StartTask) -> None:
+        """Check that a round without an intent follows a committed one, and cannot be committed itself."""
+        require(action.round <= len(self.records), f"round {action.round} has begun before the one before it ended")
+        if isinstance(action, OpenRound):
+            require(action.spec.is_held, f"round {action.round} was released before its intent was written")
+            self.held.add(action.round)
+        else:
+            require(action.round in self.held, f"a task of round {action.round} before it was opened")
 
     def _check_intent(self, intent: Intent, clients: tuple[int, ...] | None) -> None:
         written = self._intents.get(intent)
@@ -141,6 +156,8 @@ class Invariants:
         require(before.phase not in TERMINAL or after == published, "a finished job was changed")
         if after.current_round is not None:
             self._intended(before.current_round, after.current_round, after)
+        if after.divergence and after.divergence.recovery:
+            self._recovered = after.divergence.recovery.round
 
     def _intended(self, before: CurrentRound | None, current: CurrentRound, status: FederatedJobStatus) -> None:
         number, resample = current.number, current.resample
@@ -177,8 +194,9 @@ class Invariants:
     def trained(self, incarnation: str, index: int, round_number: int) -> None:
         """Check that a client trains only once per round, unless it crashed."""
         key = (incarnation, index, round_number)
-        require(key not in self._trained, f"client {index} trained twice for round {round_number}")
-        self._trained.add(key)
+        self._trained[key] += 1
+        has_two_bases = round_number == self._recovered and round_number in self.held  # the diverged one, and the best
+        require(self._trained[key] <= 1 + has_two_bases, f"client {index} trained twice for round {round_number}")
 
 
 class Fence:

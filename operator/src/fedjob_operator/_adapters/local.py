@@ -365,7 +365,7 @@ class LocalPods:
 
     async def _take_gpus(self, job: FederatedJob, action: CreatePod) -> dict[str, str]:
         """Return the variables that give a client or the evaluator its GPUs."""
-        if action.role is PodRole.EVALUATOR:  # it works between the trainings, so it holds none
+        if action.role is PodRole.EVALUATOR:  # on a GPU it works between the trainings, so it holds none
             requested = job.spec.evaluation.gpus
             ranks = client_config(job, role=action.role, index=action.index).torchrun_processes
             first = (await self._gpus.all())[: gpus_needed(requested, ranks)]

@@ -239,6 +239,11 @@ def scripts_of(spec: FederatedJobSpec) -> dict[int, ScriptCommand]:
     return {position: command for position, command in commands if command}
 
 
+def evaluates_apart(spec: FederatedJobSpec) -> bool:
+    """Return whether the clients keep their pods during an evaluation, but have no part in it."""
+    return evaluation_modes(spec) == (EvaluationMode.EVALUATOR,) and not has_on_demand_pods(spec)
+
+
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     """Return who evaluates: the clients instead of an evaluator if only they have tables, images or texts."""
     if built_in_model(spec).outcome is Outcome.NONE:

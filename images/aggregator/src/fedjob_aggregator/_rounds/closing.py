@@ -3,7 +3,7 @@
 The state machine calls `close_if_due` whenever an update is *folded* into the sums, a client fails, or the deadline
 passes. An attempt closes with ``clientsPerRound`` updates, when no participant is outstanding, or at its deadline. With
 ``minReports`` updates it is committed, and otherwise abandoned. A secure sum closes on the statements that its parties
-are ready: these become its *roster*, and the masked uploads follow.
+are ready: these become its *roster*, and the masked uploads follow. A *held* attempt closes only once it is released.
 
 A *party* is a process that answers for its clients. *Queries* are an algorithm's questions to all parties before the
 uploads. While they go on, the loss of any client ends the attempt.
@@ -28,6 +28,8 @@ from fedjob_protocol._records.round_states import RoundEvent, advance
 
 def close_if_due(state: State, current: Attempt) -> Step:
     """Close the round if it is time; wait for folds in progress, so that every accepted update counts."""
+    if current.spec.is_held:
+        return continue_with(state, current)
     if current.queries is not None and not current.queries.have_ended:
         return _end_queries_if_due(state, current, current.queries)
     if not current.folding:

@@ -11,7 +11,8 @@ secure sum takes `OfferMasked` instead, once from each of its parties, and commi
 algorithm has queries, none of these counts before every participant has answered each query once.
 
 A *party* is a process that answers for its clients, and the *roster* is the fixed list of a secure sum's parties. A
-client is *settled* once it has reported or failed. A round's record is *closed* when it enters the round log.
+client is *settled* once it has reported or failed. A round's record is *closed* when it enters the round log. A *held*
+attempt takes updates while the round before is evaluated, but does not close until the operator releases it.
 """
 
 from collections.abc import Iterable
@@ -224,7 +225,7 @@ def _open(state: State, event: Open) -> Step:
                 f"round {event.round} is being committed as attempt {current.spec.attempt}; wait for it",
             )
         advance(current.state, RoundEvent.REOPEN)  # raises if the table of states has no such transition
-    elif state.last is not None and state.last.state is RoundState.COMMITTED:
+    elif state.last is not None and state.last.state is RoundState.COMMITTED and not event.spec.is_held:
         # The request is handled again once the record of the last round is closed.
         return Step(state=state, commands=(_give_up_evaluation(state.last),))
     secure = secure_aggregation(event.spec.privacy) if event.round > 0 else None  # the initial model has no masks
@@ -262,13 +263,18 @@ def _model_in_words(model: ModelReference | None) -> str:
 
 
 def _open_again(state: State, current: Attempt, spec: RoundSpec) -> Step:
-    """Accept the same request again; in a higher term it takes the attempt over with everything folded so far."""
-    if spec.model_copy(update={"term": current.spec.term}) != current.spec:
+    """Accept the same request again, which may release the attempt. A higher term takes it over with all updates."""
+    was_held = current.spec.is_held
+    if spec.model_copy(update={"term": current.spec.term, "is_held": was_held}) != current.spec:
         raise Refusal(
             ErrorCode.ROUND_CONFLICT,
             f"attempt {spec.attempt} of round {current.round} is open with other settings; use a higher attempt",
         )
-    return continue_with(state, replace(current, spec=spec))
+    is_held = was_held and spec.is_held  # a late copy of the first request must not undo the release
+    current = replace(current, spec=spec.model_copy(update={"is_held": is_held}))
+    if was_held and current.state is RoundState.OPEN:
+        return close_if_due(state, current)
+    return continue_with(state, current)
 
 
 def _evaluate(state: State, event: Evaluate) -> Step:

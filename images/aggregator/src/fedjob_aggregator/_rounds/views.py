@@ -56,6 +56,7 @@ def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
         sum_rule=attempt.sum_rule if is_open else None,
         roster=attempt.parties.roster if attempt.parties and attempt.state in WITH_ROSTER else None,
         restarted=attempt.queries.restarted if attempt.queries else None,
+        held_for=tuple(attempt.participants) if attempt.spec.is_held else None,
     )
 
 

@@ -198,9 +198,9 @@ class Appoint(Call):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenRound(Call):
-    """Open a round, or pass the current term to an open one."""
+    """Open a round, release a held one, or pass the current term to an open one."""
 
-    KEY = "open/{0.pod.incarnation}/{0.round}/{0.spec.term}/{0.spec.attempt}"
+    KEY = "open/{0.pod.incarnation}/{0.round}/{0.spec.term}/{0.spec.attempt}/{0.spec.is_held:d}"
     round: int
     spec: RoundSpec
 

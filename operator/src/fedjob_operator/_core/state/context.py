@@ -174,8 +174,11 @@ class Context:
 
     def view(self, round_number: int) -> RoundView | None:
         """Return the running aggregator's last answer about a round; ``None`` if that was about another round."""
+        if self.state is None:
+            return None
         _, view = self.last_answers()
-        return view if self.state and view and view.round == round_number else None
+        held = self.seen.replicas[self.leader.incarnation].held
+        return next((each for each in (view, held) if each and each.round == round_number), None)
 
     def committed(self) -> tuple[int, str | None]:
         """Return number and digest of the last round that the aggregator committed; (-1, None) before round 0."""

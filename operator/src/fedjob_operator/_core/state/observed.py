@@ -234,7 +234,9 @@ class ReplicaSeen:
 
     state: AggregatorState
     round: RoundView | None = None
-    """Newest view of a round."""
+    """Newest view of a round that is not held."""
+    held: RoundView | None = None
+    """Newest view of a held round: one that has begun while the round before is evaluated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

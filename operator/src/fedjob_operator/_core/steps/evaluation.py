@@ -240,6 +240,8 @@ def _evaluating(context: Context, number: int, progress: Sequence[str]) -> Feder
         current = status.current_round.model_copy(update={"state": IntentState.EVALUATING})
         status = status.model_copy(update={"current_round": current})
     reason = Reason.EVALUATING
+    if context.view(number + 1) is not None:
+        progress = [*progress, f"round {number + 1} has begun"]
     message = "; ".join([f"round {number} is committed and being evaluated", *progress])
     not_ready = context.pods.not_ready.get(EVALUATOR)
     if not_ready and not_ready.reason:

@@ -9,6 +9,7 @@ count. Its sum may have been read, so every further attempt has the same clients
 """
 
 from fedjob_operator._api.resolve import (
+    evaluates_apart,
     has_on_demand_pods,
     min_clients,
     min_reports,
@@ -39,7 +40,10 @@ def intend(context: Context, status: FederatedJobStatus) -> Step:
     if num_available(context) < needed_clients(context, number):
         message = too_few_clients(context)
         return Step(status=progressing(context, status, Reason.WAITING_FOR_CLIENTS, message, holds=False))
-    return Step(status=draw_attempt(context, status, number=number))
+    recovery = status.divergence.recovery if status.divergence else None
+    # Clients may have begun attempt 1 during the evaluation, from the model that has diverged.
+    may_have_begun = recovery is not None and recovery.round == number and evaluates_apart(context.spec)
+    return Step(status=draw_attempt(context, status, number=number, attempt=2 if may_have_begun else 1))
 
 
 def recover(context: Context, status: FederatedJobStatus) -> Step:

@@ -86,7 +86,7 @@ def open_round(context: Context, current: CurrentRound, view: RoundView | None) 
 def _send_request(context: Context, current: CurrentRound) -> Step:
     """Ask the aggregator to open the round, or react to its refusal of that request."""
     status = context.status
-    action = _open_action(context, current)
+    action = open_action(context, current)
     failure = context.seen.failures.get(action.key)
     if failure is None or failure.code is None:  # not sent yet, or not answered
         return Step(status=status, actions=(action,))
@@ -168,7 +168,7 @@ def _provisioning(context: Context, current: CurrentRound, not_ready: Sequence[i
     return progressing(context, status, Reason.PROVISIONING, title)
 
 
-def _open_action(context: Context, current: CurrentRound) -> OpenRound:
+def open_action(context: Context, current: CurrentRound, *, is_held: bool = False) -> OpenRound:
     """Return the action that opens the round of the intent, or passes the current term to an open one."""
     job = context.job
     spec = context.spec
@@ -201,6 +201,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         has_hosts=has_hosts(spec),
         privacy=client_privacy(spec),
         update_type=spec.training.update_type,
+        is_held=is_held,
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
 

@@ -8,7 +8,7 @@ answer about that round. The decision calls `drive` in each pass, which compares
 - It has fixed the roster of a secure sum, the list of its parties: have them mask their updates, and reveal the seeds
   that unmask the total.
 - It is abandoned: try again, wait, or fail the job.
-- It is committed: evaluate the model, and take the round into the status.
+- It is committed: evaluate the model, and take the round into the status. The next round may begin meanwhile.
 
 Two rules fix the order. The intent is in the status before any call that follows from it. And the status follows what
 the aggregator has committed, never the other way round.
@@ -35,7 +35,7 @@ from fedjob_operator._core.diagnostics.transfers import given_up
 from fedjob_operator._core.scheduling.leadership import await_standbys
 from fedjob_operator._core.scheduling.replacements import with_overdue
 from fedjob_operator._core.scheduling.startup import await_model_url, keep_origin_served
-from fedjob_operator._core.state.actions import SendSeeds, WatchRound, task_key
+from fedjob_operator._core.state.actions import Action, ReportFailure, SendSeeds, WatchRound, task_key
 from fedjob_operator._core.state.clients import (
     indexed_title,
     own_name,
@@ -46,9 +46,10 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.adoption import adopted, missing_objective
 from fedjob_operator._core.steps.convergence import concluded
 from fedjob_operator._core.steps.evaluation import evaluate
+from fedjob_operator._core.steps.head_start import head_start
 from fedjob_operator._core.steps.hosts import by_pod, countings_ahead
 from fedjob_operator._core.steps.intents import attempt_title, repeat_attempt
-from fedjob_operator._core.steps.opening import open_round
+from fedjob_operator._core.steps.opening import open_action, open_round
 from fedjob_operator._core.steps.progress import follow_progress
 from fedjob_operator._core.steps.retries import after_abandonment
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, exchange
@@ -105,7 +106,7 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
         if view.state is RoundState.ABANDONED:
             return after_abandonment(context, current, view)
         knows_this_term = view.term == status.term  # after a takeover, opening the round again passes on the new term
-        if knows_this_term:
+        if knows_this_term and not view.is_held:  # opening a held round again releases it
             if view.state in WITH_ROSTER:
                 return _unmask(context, current, view)
             return _collect(context, current, view)
@@ -132,8 +133,7 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     """Show the progress of a round, get its pending participants to work, and watch it."""
     if disagreement := reported_disagreement(context, view.failed):
         return disagreement
-    settled = set(view.reported) | {failure.client for failure in view.failed}
-    pending = [index for index in current.selected if index not in settled]
+    pending = _pending(current, view)
     step = Step(status=_with_progress(context, current, view, pending))
     if view.state is RoundState.OPEN:
         step = _serve_pending(context, step, current, view, pending)
@@ -143,6 +143,12 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
         num_settled = len(view.reported) + len(view.failed)
     watch = WatchRound(pod=context.leader, round=current.number, attempt=current.attempt, settled=num_settled)
     return step.acting(watch)
+
+
+def _pending(current: CurrentRound, view: RoundView) -> list[int]:
+    """Return the participants that have neither reported nor failed."""
+    settled = set(view.reported) | {failure.client for failure in view.failed}
+    return [index for index in current.selected if index not in settled]
 
 
 def _with_progress(
@@ -283,7 +289,8 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     if failure := reported_disagreement(context, record.failed) or compare_evaluations(context, record):
         return failure
     if record.expects_evaluation and view.state is not RoundState.EVALUATED:
-        return evaluate(context, record)
+        ahead = head_start(context, record)
+        return evaluate(context, record).acting(*(_held_calls(ahead) if ahead else ()))
     status = adopted(context, record)
     status = with_overdue(context, status, current, record.failed)  # notes the clients that have missed the deadline
     status = with_class_warning(context, status, record)
@@ -291,3 +298,19 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)
     return Step(status=concluded(context, status, record))
+
+
+def _held_calls(context: Context) -> Sequence[Action]:
+    """Return the calls that open a held round and start its tasks. Any trouble waits until its intent is stored."""
+    begun = context.status.current_round
+    assert begun is not None
+    view = context.view(begun.number)
+    if view is None or view.term != context.status.term:
+        opening = open_action(context, begun, is_held=True)
+        failure = context.seen.failures.get(opening.key)
+        return () if failure and failure.code else (opening,)
+    if view.state is not RoundState.OPEN or view.held_for != begun.selected:
+        return ()
+    serving = _serve_pending(context, Step(status=context.status), begun, view, _pending(begun, view))
+    calls = [action for action in serving.actions if not isinstance(action, ReportFailure)]
+    return [*calls, WatchRound(pod=context.leader, round=begun.number, attempt=begun.attempt)]

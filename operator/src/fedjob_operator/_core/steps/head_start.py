@@ -1,0 +1,94 @@
+"""Let the clients train the next round while the evaluator works on the current one.
+
+That round has a *head start*, and the aggregator *holds* it: it takes the updates, but commits nothing. So the
+evaluation still decides what follows, as it does without a head start:
+
+- Usually the round's intent is stored, and a request with the same content releases the round.
+- After a divergence, it is repeated from the best model. Clients undo their state, as for any repeated round.
+- If the job ends, it is dropped.
+
+A job gets head starts only if none of these cases can change its model, its metrics or what leaves a site. Nothing of
+a held round counts before its intent is stored, so a head start needs no write of the status.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+from fedjob_operator._api.resolve import client_privacy, evaluates_apart, traits
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.types import IntentState
+from fedjob_operator._core.lifecycle.failures import too_few_left
+from fedjob_operator._core.state.clients import has_external
+from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.steps.adoption import adopted
+from fedjob_operator._core.steps.intents import intend
+from fedjob_operator._core.steps.stopping import completion
+from fedjob_protocol.aggregator_api import Notice, RoundRecord
+
+_CANNOT_HOLD: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
+"""Versions of the aggregator that a job may have kept through an upgrade of the operator."""
+_CANNOT_REPEAT: Final = frozenset({Notice.STATE_NOT_STORABLE, Notice.SCHEDULE_NOT_KEPT})
+"""Warnings that a client cannot undo a training."""
+
+
+def head_start(context: Context, record: RoundRecord) -> Context | None:
+    """Return the context whose current round follows a committed one, if it may begin before that is evaluated.
+
+    The status of that context is never stored.
+    """
+    if record.conclusion is not None or not _can_overlap(context):
+        return None
+    ahead = _with_status(context, adopted(context, record))
+    if completion(context.spec, ahead.status) or too_few_left(ahead):
+        return None
+    if _may_be_dropped(context) and not _leaves_no_trace(ahead):
+        return None
+    status = intend(ahead, ahead.status).status
+    can_open = status.current_round is not None and status.current_round.state is IntentState.OPEN
+    return _with_status(context, status) if can_open else None
+
+
+def _with_status(context: Context, status: FederatedJobStatus) -> Context:
+    return replace(context, job=context.job.model_copy(update={"status": status}))
+
+
+def _can_overlap(context: Context) -> bool:
+    """Return whether the clients have nothing to do during an evaluation, and their next task is known."""
+    spec = context.spec
+    # A client that evaluates must do so before it trains again, also when a new operator asks once more.
+    if not evaluates_apart(spec):
+        return False
+    if context.seen.direction is not None:  # a Flower ServerApp reads the metrics before it asks for a round
+        return False
+    if traits(spec).stops_itself or traits(spec).has_queries:
+        return False
+    if _may_share_gpu(context):  # its memory may not suffice for both
+        return False
+    return context.state is not None and not context.state.version.startswith(_CANNOT_HOLD)
+
+
+def _may_share_gpu(context: Context) -> bool:
+    """Return whether the evaluator may compute on a client's GPU, as it does in a local run."""
+    if context.platform.has_containers:
+        return False
+    pod = context.pods.evaluator.pod if context.pods.evaluator else None
+    info = context.seen.infos.get(pod.incarnation) if pod else None
+    return info is None or info.backend != "cpu" or info.is_backend_unknown
+
+
+def _may_be_dropped(context: Context) -> bool:
+    """Return whether the evaluation may end the job, or send it back to the best model."""
+    is_first = not context.status.metrics  # it may show that the evaluator's classes differ from the clients'
+    return context.spec.objective is not None or is_first
+
+
+def _leaves_no_trace(context: Context) -> bool:
+    """Return whether a training that is dropped is as if it had never been."""
+    spec = context.spec
+    if has_external(context.job):  # its update would have left a site
+        return False
+    if client_privacy(spec) is not None:  # it would have spent budget, or bound a party to its input
+        return False
+    if spec.model.exclude or spec.training.local_baseline:  # the clients' own models would be a round ahead
+        return False
+    return not any(warning.reason in _CANNOT_REPEAT for warning in context.status.warnings or ())
