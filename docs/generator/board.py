@@ -25,6 +25,15 @@ PANELS: Final[tuple[tuple[str, str, Mapping[str, str]], ...]] = (
         "none",
         {"held": f"fedjob_job_gpus_held{JOB}", "waiting": f"fedjob_job_gpus_waiting{JOB}"},
     ),
+    ("Share of the clients' time in training", "percentunit", {"since the start": f"fedjob_job_busy_ratio{JOB}"}),
+    (
+        "Use of the clients' time",
+        "percentunit",
+        {
+            "{{activity}}": f"fedjob_job_client_seconds_total{JOB} "
+            f"/ ignoring (activity) group_left sum without (activity) (fedjob_job_client_seconds_total{JOB})"
+        },
+    ),
     (
         "Duration of rounds and trainings",
         "s",

@@ -116,6 +116,10 @@ WARNINGS: Final = {
             "A round lacks a site of the federation. To wait for more sites, raise `minClients` and "
             "`roundPolicy.minReports`."
         ),
+        "RarelyCounted": (
+            "Clients are selected, but their updates [hardly ever count](../operate/monitoring.md#clients-that-never-"
+            "count). The warning is withdrawn if they catch up."
+        ),
         "UpdateNotDelivered": (
             "A round lacks a client's update, because [a download or upload failed](../operate/troubleshooting.md)."
         ),

@@ -12,6 +12,7 @@ from fedjob_client._tasks.metrics import MetricsRecorder as ClientRecorder
 from fedjob_operator._adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics
 from fedjob_operator._api.status import Metric as Value
 from fedjob_operator._api.types import Phase
+from fedjob_operator._api.utilization import Utilization
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from generator.markdown import code, page, table
 
@@ -45,7 +46,8 @@ def metrics() -> str:
 def _operator() -> CollectorRegistry:
     """Return the operator's registry, with every label seen once."""
     job = FederatedJob.from_document(SMALL_JOB)
-    status = job.status.model_copy(update={"metrics": (Value(name="accuracy", value=0.5),)})
+    use = Utilization(busy=0.5, cause="SlowerClients")
+    status = job.status.model_copy(update={"metrics": (Value(name="accuracy", value=0.5),), "utilization": use})
     figures = OperatorMetrics(
         pods=tuple,
         phases=lambda: [("lab", Phase.RUNNING)],

@@ -25,11 +25,11 @@ def describe(target: str, cluster: Cluster | None) -> None:
     federation = {"federation": job.status.federation} if job.status.federation else {}
     current = job.status.current_round if description.state == Phase.RUNNING else None
     progress = {"progress": current.progress} if current and current.progress else {}
+    utilization = {"utilization": job.status.utilization} if job.status.utilization else {}
     lines = [f"{name + ':':<10}{value}" for name, value in facts(job, description) if value]
     lines.append("\ntimeline (UTC)")
     for moment in moments[-MAX_SHOWN:]:
         prefix = "warning: " if moment.is_warning else ""
         lines.append(f"{moment.at:%m-%d %H:%M:%S}  {prefix}{moment.text}")
-    answer(
-        {"job": job.metadata.name, **asdict(description), **privacy, **federation, **progress, "timeline": rows}, *lines
-    )
+    parts = {**privacy, **federation, **progress, **utilization}
+    answer({"job": job.metadata.name, **asdict(description), **parts, "timeline": rows}, *lines)

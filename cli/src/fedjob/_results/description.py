@@ -26,6 +26,7 @@ from fedjob._results.progress import client_list, rounded, seconds_left, slow_ro
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob._results.spelling import with_spelt_levels
+from fedjob._results.utilization import utilization_lines
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
 from fedjob_operator._api.results import folder_text
@@ -410,6 +411,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
         *(("sites", line) for line in _verdicts(job)),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
+        *utilization_lines(job),
         (
             "model" if yields_model(job.spec) else "digest",
             f"round {status.model.round}, {status.model.digest}{better}" if status.model else "",

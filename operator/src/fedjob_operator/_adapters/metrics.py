@@ -9,13 +9,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Histogram
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
 from fedjob_operator._api.status import Gpus
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.round_time import Activity
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 
@@ -58,7 +59,7 @@ class OperatorMetrics(Collector):
         self.registry.register(self)
 
     @override
-    def collect(self) -> Iterator[GaugeMetricFamily]:
+    def collect(self) -> Iterator[Metric]:
         jobs = GaugeMetricFamily("fedjob_jobs", "Jobs by namespace and phase.", labels=["namespace", "phase"])
         phases = Tally(self.phases())
         for namespace in sorted({namespace for namespace, _ in phases}):
@@ -73,7 +74,9 @@ class OperatorMetrics(Collector):
             for state in PodPhase:
                 pods.add_metric([role.value, state.value], states[role, state])
         yield pods
-        yield from _per_job_metrics(list(self.jobs()))
+        all_jobs = list(self.jobs())
+        yield from _per_job_metrics(all_jobs)
+        yield from _utilization_metrics(all_jobs)
         leading = int(self.is_leading())
         yield GaugeMetricFamily("fedjob_leading", "1 if this operator runs the jobs, otherwise 0.", value=leading)
 
@@ -116,6 +119,29 @@ def _per_job_metrics(all_jobs: list[FederatedJob]) -> Iterator[GaugeMetricFamily
     yield gauge("gpus_waiting", meaning, lambda job: (job.status.gpus or Gpus()).waiting)
     meaning = "Time of the last committed round; before round 0, the job's creation."
     yield gauge("last_round_timestamp_seconds", meaning, _last_round_time)
+
+
+def _utilization_metrics(all_jobs: list[FederatedJob]) -> Iterator[Metric]:
+    """Yield the use of the clients' time in the unfinished jobs for which it is known."""
+    labels = ["namespace", "job_name"]
+    meaning = "Share of the time of the job's client pods that went into training; absent if it is unknown."
+    busy = GaugeMetricFamily("fedjob_job_busy_ratio", meaning, labels=labels)
+    meaning = "Always 1; the largest cause of the clients' waiting is a label."
+    cause = GaugeMetricFamily("fedjob_job_waiting_info", meaning, labels=[*labels, "cause"])
+    meaning = "Seconds of the job's client pods, by training and the causes of waiting. They grow with each commit."
+    seconds = CounterMetricFamily("fedjob_job_client_seconds", meaning, labels=[*labels, "activity"])
+    for job in all_jobs:
+        use = job.status.utilization
+        if use is None or use.busy is None or is_finished(job.status):
+            continue
+        label_values = [job.metadata.namespace, job.metadata.name]
+        busy.add_metric(label_values, use.busy)
+        if use.cause:
+            cause.add_metric([*label_values, use.cause], 1)
+        known = {wait.cause: wait.seconds for wait in use.waits} | {Activity.TRAINING.value: use.training_seconds}
+        for activity in Activity:  # a series that appears only later would hide its first increase
+            seconds.add_metric([*label_values, activity.value], known.get(activity.value, 0.0))
+    yield from (busy, cause, seconds)
 
 
 def _last_round_time(job: FederatedJob) -> float:

@@ -30,7 +30,7 @@ from fedjob_operator._api.types import (
     Text,
     Time,
 )
-from fedjob_operator._api.utilization import Utilization
+from fedjob_operator._api.utilization import MAX_PARTICIPATION, Utilization
 from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._tables.csv_columns import CsvColumns
@@ -206,7 +206,7 @@ class JobWarning(Answer):
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, MemoryTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
     TrainedOutsideModel, OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept,
-    SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused,
+    SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused, RarelyCounted,
     UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
     round: RoundNumber
     """The first round in which the warning applied."""
@@ -763,6 +763,8 @@ class FederatedJobStatus(Answer):
     """Set while the job shares too few GPUs with other jobs."""
     utilization: Utilization | None = Field(default=None, exclude_if=is_absent)
     """The share of the clients' time that went into training, and the largest cause of waiting."""
+    participation: str | None = Field(default=None, max_length=MAX_PARTICIPATION, exclude_if=is_absent)
+    """Each client's selections and misses, compressed, for the warning RarelyCounted."""
     summary: Summary | None = None
     """Columns of `kubectl get`."""
     metrics: tuple[Metric, ...] = Field(default=(), max_length=MAX_METRICS)

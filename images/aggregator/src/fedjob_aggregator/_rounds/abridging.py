@@ -99,6 +99,7 @@ def _brief(item: Contribution, metrics: dict[str, float], *, has_tensors: bool) 
         digest=item.digest,
         received_seconds=round(item.received_seconds, 3),
         transfer_seconds=round(item.transfer_seconds, 3),
+        train_seconds=None if item.train_seconds is None else round(item.train_seconds, 6),
         metrics=metrics,
         unread=item.unread,
         notices=item.notices,

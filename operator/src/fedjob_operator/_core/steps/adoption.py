@@ -24,10 +24,12 @@ from fedjob_operator._core.diagnostics.local_baseline import baseline_after
 from fedjob_operator._core.diagnostics.scripts import is_untrained
 from fedjob_operator._core.diagnostics.sizing import with_committed_size
 from fedjob_operator._core.diagnostics.status_warnings import non_finite_loss, with_warnings
+from fedjob_operator._core.diagnostics.utilization import utilization_after
 from fedjob_operator._core.state.clients import client_title, is_due
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.budget import spent_after, with_restart_warning
 from fedjob_operator._core.steps.divergence import watched
+from fedjob_operator._core.steps.participation import with_participation
 from fedjob_operator._core.steps.stopping import improves, usable_metrics
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.aggregator_api import (
@@ -63,6 +65,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "warnings": with_warnings(context.job, earlier_warnings, record) or None,
         "local_baseline": baseline_after(context.job, status.local_baseline, record),
         "privacy": spent_after(spec, status.privacy, record),
+        "utilization": utilization_after(context, record),
     }
     is_evaluated_round = is_due(spec, record.round)
     if is_evaluated_round:
@@ -76,7 +79,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
             # Early stopping counts its patience from the last gain above minDelta, which may precede the best model.
             if spec.stop and improves(spec, metrics, status.last_improvement, min_delta=spec.stop.min_delta):
                 update["last_improvement"] = model
-    return with_committed_size(context, status.model_copy(update=update), record)
+    status = with_participation(context, status.model_copy(update=update), record)
+    return with_committed_size(context, status, record)
 
 
 def _recent_round(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:

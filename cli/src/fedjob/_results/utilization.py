@@ -1,0 +1,80 @@
+"""Say in words how busy a job's clients are, what they wait for most, and what helps."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.round_time import Activity
+from fedjob_operator._core.steps.hosts import has_hosts
+
+BUSY_ENOUGH: Final = 0.9
+"""Share from which a job needs no advice."""
+_LONGER: Final = "train longer in each round"
+_CAUSES: Final[Mapping[str, tuple[str, str]]] = {
+    Activity.SLOWER_CLIENTS: (
+        "waiting for slower clients",
+        "Put clients of one speed into one group, and give faster groups more steps with `clientGroups[].training`.",
+    ),
+    Activity.NOT_SELECTED: (
+        "waiting to be selected",
+        "Let clients share pods with `clientsPerPod`, or set `clientPods: PerRound`.",
+    ),
+    Activity.DISCARDED_UPDATES: (
+        "updates that came too late to count",
+        "Lower `roundPolicy.overSelect`, and give slow groups fewer steps with `clientGroups[].training`.",
+    ),
+    Activity.EVALUATION: (
+        "waiting for evaluations",
+        "Raise `evaluation.periodRounds`, or evaluate on fewer examples.",
+    ),
+    Activity.TRANSFERS: (
+        "transferring models and updates, and loading data",
+        f"Send smaller updates with `training.updateType`, or {_LONGER}.",
+    ),
+    Activity.SECURE_AGGREGATION: ("masking and uploading updates", f"Share fewer parameters, or {_LONGER}."),
+    Activity.AGGREGATION: (
+        "waiting for the aggregator and the next round",
+        f"Give the aggregator more CPU and a faster volume, or {_LONGER}.",
+    ),
+    Activity.FAILED_ATTEMPTS: (
+        "attempts that failed or were interrupted",
+        "See why in the timeline, and in the clients' logs.",
+    ),
+    Activity.MISSING_PODS: (
+        "waiting for pods to start",
+        "See why in the timeline. To go on without them, lower `minClients` and `roundPolicy.minReports`.",
+    ),
+}
+"""The words and the remedy for each cause of waiting."""
+
+
+def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
+    """Return the lines of `fedjob describe`, each with its title."""
+    use = job.status.utilization
+    if use is None:
+        return []
+    if use.busy is None:
+        return [("busy", "unknown: not all clients report how long they train")] if use.unknown_rounds else []
+    share = f"{use.busy:.0%} of the {'workers' if has_hosts(job.spec) else 'clients'}' time went into training"
+    if use.unknown_rounds:
+        share += f" in {use.rounds} of {use.rounds + use.unknown_rounds} rounds; unknown in the others"
+    total = use.training_seconds + sum(wait.seconds for wait in use.waits)
+    if not use.waits or not total:
+        return [("busy", share)]
+    longest = use.waits[0]
+    words, remedy = _CAUSES.get(longest.cause, (longest.cause, ""))  # a newer operator may know more causes
+    advice = "" if use.busy >= BUSY_ENOUGH else _special_remedy(job, longest.cause) or remedy
+    return [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
+
+
+def _special_remedy(job: FederatedJob, cause: str) -> str | None:
+    """Return the remedy for a job with workers or with on-demand pods, if it has its own."""
+    if cause == Activity.MISSING_PODS and has_on_demand_pods(job.spec):
+        return f"Keep the pods with `clientPods: PerJob`, or {_LONGER}."
+    if cause not in (Activity.SLOWER_CLIENTS, Activity.NOT_SELECTED) or not has_hosts(job.spec):
+        return None
+    fewer_workers = "raise `clientsPerPod` or `roundPolicy.clientsPerRound`, so that each worker has several in a round"
+    if all(group.stateless for group in job.spec.client_groups):
+        return f"To even out the clients, {fewer_workers}."
+    return f"If the clients keep no state, set `clientGroups[].stateless: true`. Otherwise {fewer_workers}."
