@@ -2524,12 +2524,64 @@ spec:
                 type: object
                 properties:
                   busy:
-                    description: Share of the clients' time that went into training.
+                    description: Share of the time that went into training for committed updates; unset if that is unknown.
                     type: number
                     minimum: 0
                     maximum: 1
-                required:
-                - busy
+                  cause:
+                    description: The largest cause of waiting.
+                    type: string
+                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                    minLength: 1
+                    maxLength: 63
+                  trainingSeconds:
+                    description: Seconds of that training, summed over the pods.
+                    type: number
+                    minimum: 0
+                    maximum: 1.0e+18
+                  waits:
+                    description: The other time by its cause, longest first.
+                    type: array
+                    maxItems: 16
+                    items:
+                      description: The time that one cause has taken from training.
+                      type: object
+                      properties:
+                        cause:
+                          description: SlowerClients, NotSelected, DiscardedUpdates, Evaluation, Transfers, SecureAggregation,
+                            Aggregation, FailedAttempts or MissingPods.
+                          type: string
+                          pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                          minLength: 1
+                          maxLength: 63
+                        seconds:
+                          description: Seconds, summed over the pods.
+                          type: number
+                          minimum: 0
+                          maximum: 1.0e+18
+                      required:
+                      - cause
+                      - seconds
+                    x-kubernetes-list-type: atomic
+                  rounds:
+                    description: Number of rounds in these figures.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  unknownRounds:
+                    description: Number of rounds that are left out, because a client did not report its time.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  suspendedSeconds:
+                    description: The part of `status.suspendedSeconds` that these figures have allowed for.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+              participation:
+                description: Each client's selections and misses, compressed, for the warning RarelyCounted.
+                type: string
+                maxLength: 110000
               summary:
                 description: Columns of `kubectl get`.
                 type: object
@@ -2719,8 +2771,8 @@ spec:
                         SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
                         MemoryTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel,
                         OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile, MetricNotFinite,
-                        CodeIncomplete, GpuUnused, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
-                        EditIgnored or Study.
+                        CodeIncomplete, GpuUnused, RarelyCounted, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
+                        SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:
