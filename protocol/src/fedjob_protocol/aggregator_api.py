@@ -284,6 +284,8 @@ class RoundSpec(Message):
     """Clients of the job, for an algorithm that may leave some out. Default: the participants."""
     has_hosts: bool = Field(default=False, exclude_if=is_absent)
     """True if participants share a program, which may upload their partial sum."""
+    shared_ranges: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
+    """Ranges of clients, such as ``0-999``, each of whose hosts may answer for all of them. Needs ``takesGuests``."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy. An older aggregator refuses the field, and so the job."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
@@ -638,6 +640,8 @@ class AggregatorState(Answer):
     """The round that was opened or committed last."""
     replica: ReplicaView | None = None
     """Role of this aggregator, if there are several."""
+    takes_guests: bool = Field(default=False, exclude_if=is_absent)
+    """True if a round may have ``sharedRanges``."""
 
 
 class RoundLog(Answer):

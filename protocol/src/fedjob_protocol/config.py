@@ -234,6 +234,8 @@ class ClientConfig(Message):
     """For a model server of images or texts: the sites' spelling of the classes, by their keys."""
     hosts: int | None = Field(default=None, ge=1, le=100_000, exclude_if=is_absent)
     """For a host: the number of its clients. The other fields describe the first one."""
+    stateless: bool = Field(default=False, exclude_if=is_absent)
+    """The user's code is declared to keep nothing, which the client checks. An older client refuses the field."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy. An older client refuses the field, and so the job."""
     project: Name | None = Field(default=None, exclude_if=is_absent)
@@ -248,6 +250,11 @@ class ClientConfig(Message):
     def keeps_comparison(self) -> bool:
         """True if the comparison with a model trained alone stays at the client, as it must in a job with privacy."""
         return self.baseline is not None and self.privacy is not None
+
+    @property
+    def takes_guests(self) -> bool:
+        """True for a host whose trainer keeps nothing, so that it can train the clients of other hosts."""
+        return (self.hosts or 1) > 1 and (self.stateless or self.trainer is None)
 
     @property
     def site_algorithm(self) -> StrategySettings:
@@ -275,7 +282,7 @@ class ClientConfig(Message):
         return {"newton": False, "algorithm": settings if has_site_code else None}
 
     def of_client(self, index: int) -> "ClientConfig":
-        """Return the configuration that one of a host's clients would have in a process of its own."""
+        """Return the configuration that a client of this host's group would have in a process of its own."""
         data = self.data
         if data.partition is not None:
             position_in_host = index - self.index

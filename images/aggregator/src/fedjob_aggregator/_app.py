@@ -153,5 +153,6 @@ def create_app(settings: Settings, service: Service) -> Application:
         routers.append(roster_routes(service))
     if desk is not None:
         routers.append(training_routes(desk))
-    access = Access(settings.token, settings.key, service.registrations.admitted_index, service.registrations.index_of)
+    members = service.registrations
+    access = Access(settings.token, settings.key, members.admitted_index, members.index_of, service.reach)
     return Application("FederatedJob aggregator", routers, access.check, is_documented=is_for_people)

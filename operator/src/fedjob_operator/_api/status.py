@@ -10,6 +10,7 @@ from pydantic import AfterValidator, Field
 
 from fedjob_operator._api.accepted_spec import checked_record
 from fedjob_operator._api.giving_way import GivingWay
+from fedjob_operator._api.guests import Guests
 from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.types import (
     MAX_CLIENTS,
@@ -137,6 +138,8 @@ class CurrentRound(Answer):
     """Deadline of this attempt; unset while participants are starting."""
     max_weight: Amount | None = None
     """Maximum weight of an update in examples; unset if there is no limit."""
+    guests: tuple[Guests, ...] | None = Field(default=None, max_length=MAX_CLIENTS, exclude_if=is_absent)
+    """In stateless groups: the participants that train at another worker than their own."""
     reported: NumClients = 0
     """Number of verified reports."""
     turns: Turns | None = None

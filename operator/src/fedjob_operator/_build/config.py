@@ -113,6 +113,7 @@ def client_config(
         baseline=None if is_evaluator else _baseline(spec),
         training=None if is_evaluator else _training_to_check(job, has_own_trainer=group.trainer is not None),
         hosts=len(hosted) if hosted else None,
+        stateless=bool(group.stateless) and runs_own_code(spec, group) and not is_evaluator,
     )
 
 

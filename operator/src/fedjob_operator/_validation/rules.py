@@ -30,6 +30,7 @@ from fedjob_operator._validation.parameters import builtin_problems, training_pr
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_operator._validation.results import ignored_results_fields, results_problems
 from fedjob_operator._validation.scripts import script_problems
+from fedjob_operator._validation.stateless import stateless_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_operator._validation.vectorize import vectorize_problems
 from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
@@ -209,6 +210,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
         yield from baseline_problems(spec)
         yield from local_steps_problems(spec)
         yield from vectorize_problems(spec)
+        yield from stateless_problems(spec)
     if has_on_demand_pods(spec):
         yield from _on_demand_problems(spec)
 

@@ -250,6 +250,8 @@ class ClientInfo(Answer):
     """The client's public key, in a job with secure sums."""
     steps: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
     """The purposes that it takes at ``/v1/steps``. Without them, it has the routes of release 0.2.0."""
+    takes_guests: bool = Field(default=False, exclude_if=is_absent)
+    """True for a host that can train the clients of other hosts of its group."""
     is_fetching: bool = Field(default=False, exclude_if=is_absent)
     """In the answer to a dismissal: true while the final model is still arriving. Post the dismissal again."""
 

@@ -16,6 +16,7 @@ with many clients. A *hub* is the server that connects the sites of a federation
 
 import hmac
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
@@ -93,6 +94,12 @@ def named_range(name: str) -> range | None:
     first = int(match[1])
     last = int(match[2])
     return range(first, last + 1) if first <= last else None
+
+
+def reach_of(hosted: range, shared: Iterable[str] | None) -> range:
+    """Return the clients for which a host may answer: the ``shared`` range that has all its own, or else those."""
+    groups = filter(None, map(named_range, shared or ()))
+    return next((group for group in groups if hosted[0] in group and hosted[-1] in group), hosted)
 
 
 def model_holder(round_number: int) -> str:

@@ -54,6 +54,10 @@ class StepTask(Message):
     """From round 1."""
     seeds: dict[ClientIndex, Seed] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """From round 1, by client: the seed that replaces that of the config."""
+    guests: dict[ClientIndex, int | None] | None = Field(
+        default=None, max_length=MAX_PARTICIPANTS, exclude_if=is_absent
+    )
+    """The clients that belong to other hosts of the group, each with the number of examples that it has there."""
     seed: Seed = 0
     """The seed of the initial model."""
     preparation: Preparation | None = None
@@ -80,6 +84,8 @@ class StepTask(Message):
         problem = self._round_problem() if is_round else self._statistic_problem()
         if problem:
             raise ValueError(problem)
+        if self.guests and (not is_round or self.round == 0 or self.masked_attempt or self.queries):
+            raise ValueError("only a training without masks and queries has guests")
         return self
 
     def _round_problem(self) -> str | None:

@@ -3,8 +3,9 @@
 The operator has a token of its own. Every other credential names its *holder*, such as ``client/3``, and is verified
 with a key. So a client can upload only under its own index.
 
-A *host* is a process with a range of clients, such as ``client/250-499``. A *member* is a client that has registered
-itself. Its credential has the *boot id* of its process, from which its index is looked up.
+A *host* is a process with a range of clients, such as ``client/250-499``. If the operator lets the hosts of a group
+share their clients, its *reach* is that group. A *member* is a client that has registered itself. Its credential has
+the *boot id* of its process, from which its index is looked up.
 """
 
 import hmac
@@ -57,7 +58,7 @@ RIGHTS: Final = MappingProxyType(
     }
 )
 """Holders that may use each route of ``/v1``; the operator may use all. Braces refer to a part of the path, ``*`` is
-any index. A member counts as the client with its index, and a host as each client of its range."""
+any index. A member counts as the client with its index, and a host as each client in its reach."""
 
 
 def _pattern_of(path: str) -> re.Pattern[str]:
@@ -68,6 +69,10 @@ def _pattern_of(path: str) -> re.Pattern[str]:
 _PATTERNS: Final = tuple((method, _pattern_of(path), holders) for (method, path), holders in RIGHTS.items() if holders)
 
 
+def _own_clients(hosted: range) -> range:
+    return hosted
+
+
 class Access:
     """Checks the credential of each request to ``/v1``.
 
@@ -76,6 +81,7 @@ class Access:
         key: Key of all other credentials; ``None``: there are none.
         member_index: Returns the index of a member, from its boot id.
         polling_index: The same for polls, whose route checks the member's token itself; by default ``member_index``.
+        reach: Returns the clients for which a host may answer; by default its own.
     """
 
     def __init__(
@@ -84,11 +90,13 @@ class Access:
         key: str | None,
         member_index: Callable[[str], int | None],
         polling_index: Callable[[str], int | None] | None = None,
+        reach: Callable[[range], range] = _own_clients,
     ) -> None:
         self._token = token
         self._key = key
         self._member_index = member_index
         self._polling_index = polling_index or member_index
+        self._reach = reach
 
     def check(self, method: str, path: str, headers: Headers) -> None:
         """Check the credential of a request, or its ``Host`` if the aggregator has no token.
@@ -109,7 +117,7 @@ class Access:
         holder = self._holder(shown, self._polling_index if is_poll else self._member_index)
         if holder is None:
             raise Refusal(ErrorCode.BAD_TOKEN, f"{routes.TOKEN_HEADER} is missing or not valid for this job")
-        if not may(holder, method, path):
+        if not may(holder, method, path, self._reach):
             raise Refusal(ErrorCode.FORBIDDEN, f"{holder} may not {method} {quote(path)}")
 
     def _holder(self, shown: str, index_of: Callable[[str], int | None]) -> str | None:
@@ -121,19 +129,19 @@ class Access:
         return None if index is None else f"client/{index}"
 
 
-def may(holder: str, method: str, path: str) -> bool:
+def may(holder: str, method: str, path: str, reach: Callable[[range], range] = _own_clients) -> bool:
     """Return whether the holder of a credential may make a request."""
     for route_method, pattern, holders in _PATTERNS:
         if route_method == method and (match := pattern.match(path)):
-            return any(_fits(holder, allowed, match) for allowed in holders)
+            return any(_fits(holder, allowed, match, reach) for allowed in holders)
     return False
 
 
-def _fits(holder: str, allowed: str, match: re.Match[str]) -> bool:
+def _fits(holder: str, allowed: str, match: re.Match[str], reach: Callable[[range], range]) -> bool:
     if allowed.endswith("/*"):
         return holder.startswith(allowed.removesuffix("*"))
     if allowed == _OWN_CLIENT and (hosted := named_range(holder.removeprefix("client/"))):
         client = match["client"]
         is_index = client.isascii() and client.isdigit() and len(client) < 10
-        return is_index and int(client) in hosted
+        return is_index and int(client) in reach(hosted)
     return holder == allowed.format(**match.groupdict())

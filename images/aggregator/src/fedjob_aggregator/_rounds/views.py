@@ -98,6 +98,7 @@ def overview(
         committed=committed,
         best=best,
         current=current,
+        takes_guests=True,
     )
 
 

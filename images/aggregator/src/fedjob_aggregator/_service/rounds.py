@@ -70,6 +70,7 @@ from fedjob_aggregator._writer import Writer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.partial_sums import SumReceipt
+from fedjob_protocol._privacy.credentials import reach_of
 from fedjob_protocol._privacy.identities import is_signed
 from fedjob_protocol._privacy.secure_api import ReadyReport, Seeds
 from fedjob_protocol._records.round_states import RoundState
@@ -125,6 +126,8 @@ class RoundService:
         self._wall_clock = wall_clock
         self._metrics = metrics
         self._replica = replica
+        self._shared_ranges: tuple[str, ...] | None = None
+        """Those of the last attempt. They outlast it, so that a late guest is told that the round is closed."""
         self._changed = asyncio.Event()
         """Lets all waiting requests check their conditions."""
         self.state = State(boot_id=boot_id, job_uid=store.manifest.job_uid, term=store.manifest.term)
@@ -378,7 +381,12 @@ class RoundService:
         finally:
             self._metrics.open_uploads.dec()
             self._metrics.received_bytes.inc(incoming.received_bytes)
-        return SumReceipt(settled=tuple(sorted(client for client in attempt.settled if client in clients)))
+        reach = self.reach(clients)
+        return SumReceipt(settled=tuple(sorted(client for client in attempt.settled if client in reach)))
+
+    def reach(self, host: range) -> range:
+        """Return the clients for which a host may answer, as the attempt that was opened last says."""
+        return reach_of(host, self._shared_ranges)
 
     def report_ready(self, round_number: int, report: ReadyReport) -> None:
         """Record that a party of a secure sum has its input.
@@ -526,6 +534,7 @@ class RoundService:
     def _perform(self, command: Command) -> "asyncio.Future[Any] | None":
         match command:
             case StartAttempt():
+                self._shared_ranges = command.attempt.spec.shared_ranges
                 return self._start(command.attempt)
             case Fold():
                 assert isinstance(self._offered, VerifiedUpload)

@@ -54,6 +54,7 @@ from fedjob_protocol._numerics.tensors import (
     header_end,
     parse_header,
 )
+from fedjob_protocol._privacy.credentials import reach_of
 from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, preparation_of
@@ -552,7 +553,7 @@ class UploadReceiver:
         return update, VerifiedUpload(header=header, staged=staged, limit=check.limit, base=subtracted)
 
     async def receive_sum(
-        self, clients: range, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
+        self, host: range, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
     ) -> tuple[tuple[Contribution, ...], VerifiedSum]:
         """Receive and verify the partial sum of a host, which was admitted to an attempt.
 
@@ -561,9 +562,10 @@ class UploadReceiver:
         """
         assert self._delta is not None
         assert attempt.sum_rule is not None
+        clients = reach_of(host, attempt.spec.shared_ranges)
         max_bytes = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
         length, _ = _check_headers(headers, max_bytes, SUM_MEDIA_TYPE)
-        async with self._upload_slot(clients, incoming):
+        async with self._upload_slot(host, incoming):
             started = time.monotonic()
             verifier = SumVerifier(self._delta.elements, attempt.sum_rule, clients)
             entries, staged = await self._verified(headers.digest, verifier, length, body, incoming)

@@ -79,6 +79,10 @@ class _Folders:
             self._spare = None
         self._borrower = None
 
+    def is_owner(self, client: str) -> bool:
+        """Return whether a client has changed a mirror that it was lent."""
+        return self._mirrors.get(client, self._first) is not self._first
+
     def _mirror_of(self, client: str) -> Mirror:
         if client == self._borrower and self._spare:
             return self._spare
@@ -192,6 +196,12 @@ def end_turn() -> None:
     if folders := _process().folders:
         with file_watch().paused(), folders.lock:
             folders.take_back_spare()
+
+
+def has_own_folder(config: ClientConfig) -> bool:
+    """Return whether a client of a host has changed its working folder, in a turn that has ended."""
+    folders = _process().folders
+    return folders is not None and folders.is_owner(_name(config))
 
 
 def has_read_shared_file() -> bool:

@@ -3,7 +3,8 @@
 Such a process is a *host*. It creates a client's trainer for each call, restores its state from files, and drops it
 afterwards. So its memory does not grow with its clients, and a restart changes nothing. A client that would lose
 something that way stays in memory, as a *resident*. A *step* is a call that may change the state: the creation of the
-initial model, a training or an evaluation.
+initial model, a training or an evaluation. A *guest* is a client of another host of a stateless group, which trains
+here in one round.
 """
 
 from collections.abc import Callable
@@ -11,10 +12,12 @@ from functools import lru_cache, partial
 from typing import TypeVar
 
 from fedjob_client._datasets.shared import SharedData
+from fedjob_client._files.folders import has_own_folder
 from fedjob_client._lifecycle.blank_trainer import BlankTrainer
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import MAX_KNOWN_CLIENTS, TrainerLoader, trainer_class
 from fedjob_client._lifecycle.state_files import Step, is_training
+from fedjob_client._lifecycle.stateless import not_stateless
 from fedjob_client._lifecycle.trainer_cache import TrainerCache
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import Settings
@@ -48,7 +51,9 @@ class HostedClients:
         is_wrapped = config.model.exclude or config.data.name in ("csv", *SURVEYED)
         self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
         self._residents: dict[int, Loaded] = {}
-        """Clients whose state is in no folder, or whose algorithm has a cache."""
+        """Clients whose state is in no folder, or whose algorithm has a cache. A guest is never among them."""
+        self._has_files_of_start: bool | None = None
+        """True if the first client has written files when the process started, as a download does."""
 
     def call(
         self,
@@ -70,9 +75,11 @@ class HostedClients:
         except BaseException:
             self._loader.bases.clear()  # the failed call may have changed the cached pretrained weights
             raise
+        if loaded.config.stateless:
+            self._check_files(loaded, step)
         # A trainer that may have a state has to be created within a step, so one that only answers queries is dropped.
         may_stay = step is not None or (loaded.site_cache.is_used and self._loader.profile.keeps_nothing)
-        if may_stay and not loaded.is_disposable:
+        if may_stay and index in self.indices and not loaded.is_disposable:
             self._residents[index] = loaded
         is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
         is_kept_for_next_client = self._cache.release(is_unchanged=is_unchanged)
@@ -90,6 +97,15 @@ class HostedClients:
             return None
         config = self._config_of(index)
         return self._blank.examples(config, partial(self._loader.context, config), follows=follows)
+
+    def _check_files(self, loaded: Loaded, step: Step | None) -> None:
+        """Refuse the files of a stateless client, which another host would not have."""
+        has_files = has_own_folder(loaded.config)
+        if loaded.config.index == self.indices[0] and step is None and self._has_files_of_start is None:
+            self._has_files_of_start = has_files
+        is_excused = loaded.config.index == self.indices[0] and self._has_files_of_start
+        if has_files and step is not None and not is_excused:
+            raise not_stateless("writes files into its working folder", "write them to an absolute path")
 
     def _needs_own_trainer(self, index: int) -> bool:
         """Return whether no other client's trainer can stand in for this client's."""

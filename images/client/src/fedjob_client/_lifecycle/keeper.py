@@ -37,6 +37,7 @@ from fedjob_client._lifecycle.state_files import (
     is_evaluation,
     is_training,
 )
+from fedjob_client._lifecycle.stateless import Stateless
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
 from fedjob_client._lifecycle.transforms import MONAI, Reference, Transforms, seeding_transforms
 from fedjob_client._training.personal import Store
@@ -75,6 +76,8 @@ class StateSettings:
     """The job has differential privacy, so it must not learn whether the data have changed an attribute."""
     job_digest: str = ""
     """A member's digest of trainer, data and privacy. A state that was stored under another one is not used."""
+    stateless: Stateless | None = None
+    """Set if the job declares that there is no state. A step that leaves one then fails."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -159,7 +162,7 @@ class StateKeeper:
     @property
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object and its trainer."""
-        if self._settings.folder is not None:
+        if self._settings.folder is not None or self._settings.stateless:
             return self.problem is None
         if not self._profile.keeps_nothing or self._settings.is_declared:
             return False
@@ -409,7 +412,9 @@ class StateKeeper:
         after = replace(captured or before, generators=generators, since=before.since)
         if after.has_values or "cuda" in generators:
             after = replace(after, device=self._state.device)
-        if after.since is None and self._carries_over(before, after):
+        if self._settings.stateless:
+            self._check_stateless(self._settings.stateless, before, after)
+        elif after.since is None and self._carries_over(before, after):
             round_number, _ = self.step
             # An evaluation ends its round, so a state that it leaves first affects the next one.
             first_round = round_number + 1 if is_evaluation(self.step) else round_number
@@ -418,6 +423,15 @@ class StateKeeper:
         has_changed = captured is not None and after != before
         self._unwritten = after if has_changed else None
         self._current = replace(after, values=b"")
+
+    def _check_stateless(self, declaration: Stateless, before: Kept, after: Kept) -> None:
+        needs_values = after.has_values and not (self._state and self._state.is_dispensable)
+        names = [*after.changed, *after.removed] if needs_values else []
+        declaration.check(
+            names=["context.state"] if stores_itself(self._trainer) else names,
+            problem=None if self.problem is None else self._explained(self.problem),
+            has_drawn=is_training(self.step) and self._has_drawn(before, after),
+        )
 
     def _log_changes(self, before: Kept, after: Kept) -> None:
         if after.has_values and not before.has_values and not self._settings.is_dropped:

@@ -36,6 +36,7 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.source_code import code_folders, read_script, top_level_name
 from fedjob_client._lifecycle.state_files import Step
+from fedjob_client._lifecycle.stateless import Stateless
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
@@ -236,6 +237,10 @@ class TrainerLoader:
         is_durable = folder is not None and os.environ.get(TEMPORARY_STATE_VARIABLE) != "1"
         if not (is_durable or self._is_host):
             folder = None  # no other process would read the files, and they could fill the pod's space
+        if config.stateless:  # no step may find what an earlier one has left, or it would matter which host ran that
+            return StateSettings(
+                is_dropped=self._is_host, is_private=self._is_private, stateless=Stateless(context.state_folder)
+            )
         if folder and config.role is not Role.TRAINER:
             folder = folder.with_name("evaluator")  # it would otherwise share the folder of the client with its index
         return StateSettings(

@@ -45,7 +45,8 @@ class LoadedHost:
         self.party = party_of(config, settings)
         """The host's participant in secure aggregation, if the job has that."""
         identity = self.party.identity.public if self.party else None
-        self.info = self.clients.call(config.index, _info).model_copy(update={"identity": identity})
+        of_host = {"identity": identity, "takes_guests": config.takes_guests}
+        self.info = self.clients.call(config.index, _info).model_copy(update=of_host)
         self._counted: dict[int, ClientCount] = {}
         self._counts = Answers[ClientCount]()
         self._last_count_was_quick = False

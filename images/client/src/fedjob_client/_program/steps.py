@@ -77,7 +77,8 @@ class Steps:
         Raises:
             Refusal: It is not for these clients, not allowed, or outdated.
         """
-        self.check(posted.job_uid, posted.clients)
+        guests = (posted.guests or {}) if self.config.takes_guests else {}
+        self.check(posted.job_uid, (index for index in posted.clients if index not in guests))
         self._check_masks(posted)
         if self.guard is not None:
             self.guard.check_task(posted)

@@ -213,12 +213,12 @@ def check_admission(task: Task, new: Task) -> None:
 
 
 def _redirected(task: Task, new: Task) -> Next:
-    """Accept a new destination for the current work."""
+    """Accept a new destination, or further clients, for the current work."""
     is_statistic = new.posted.destination is None
     repeats_fetch = is_statistic and task.reason is Reason.TRANSFER_FAILED  # the same request then means a new try
-    if new.address == task.address and not repeats_fetch:
+    has_new_clients = not new.clients <= task.clients  # within an attempt, a host may get its clients back from another
+    if new.address == task.address and not repeats_fetch and not has_new_clients:
         return task, _NO_NEW_STEP
-    has_new_clients = not new.clients <= task.clients
     is_same_attempt = new.attempt == task.attempt
     task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)
     has_queries = bool(getattr(new.posted, "queries", None))

@@ -23,6 +23,7 @@ from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
+from fedjob_client._tasks.guests import check_guest
 from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
@@ -93,6 +94,7 @@ class GroupWork(Work):
         assert model is not None
         config = job.config
         check_job(config)
+        check_guest(job, task)
         check_epochs(self._site, task.config.epochs, config)
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, config)

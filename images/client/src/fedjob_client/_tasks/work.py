@@ -23,6 +23,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tables.site_table import Rows
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.answering_site import AnsweringSite
+from fedjob_client._tasks.guests import check_guest
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training import initial_for, train_for
 from fedjob_client._training.encoding import EncodedUpdate
@@ -148,6 +149,7 @@ class RoundWork(Work):
         assert task.config is not None
         assert model is not None
         self._check_rows(job, task)
+        check_guest(job, task)
         check_epochs(self._site, task.config.epochs, job.config)
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, job.config)

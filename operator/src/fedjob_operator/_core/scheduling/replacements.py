@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, ReplacedClient
 from fedjob_operator._core.state.clients import pod_index, wanted_clients
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.guests import training_pods
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import FailedClient
@@ -37,14 +38,14 @@ def with_overdue(
     A client that misses one deadline keeps training, and the next attempt uses its result. A host counts as one client.
     """
     late_clients = {failure.client for failure in failures if failure.reason == Reason.DEADLINE_EXCEEDED}
-    had_full_time = {index for index in late_clients if _was_ready(context.pods.clients.get(index), current)}
-    missed_now = {pod_index(context.job, index) for index in had_full_time}
+    late_pods = set(training_pods(context.job, current, late_clients).values())
+    missed_now = {index for index in late_pods if _was_ready(context.pods.clients.get(index), current)}
     missed_before = frozenset(status.clients.overdue)
     missed_twice = missed_now & missed_before
     # No one has requested these replacements, so the generations stay.
     generations = {entry.index: entry.generation for entry in status.clients.replaced}
     status = _with_replaced(context, status, {index: generations.get(index, 0) for index in missed_twice})
-    selected = {pod_index(context.job, index) for index in current.selected} if missed_before else set()
+    selected = set(training_pods(context.job, current, current.selected).values()) if missed_before else set()
     not_tried_again = missed_before - selected
     overdue = sorted(not_tried_again | (missed_now - missed_before))
     return status.model_copy(update={"clients": status.clients.model_copy(update={"overdue": tuple(overdue)})})

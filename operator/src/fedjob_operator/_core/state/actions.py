@@ -233,18 +233,20 @@ class StartTask(Call):
     round: int
     task: StepTask
     api: ClientApi = ClientApi.STEPS
+    revision: int = 0
+    """Changes within an attempt when a host's share of the participants may have grown."""
 
     @property
     @override
     def key(self) -> str:
         target = self.task.destination
         assert target is not None  # the task of a round always says where to upload
-        return task_key(self.pod, self.round, target.term, target.attempt, target.boot_id)
+        return task_key(self.pod, self.round, target.term, target.attempt, target.boot_id, self.revision)
 
 
-def task_key(client: PodView, round_number: int, term: int, attempt: int, boot_id: str) -> str:
+def task_key(client: PodView, round_number: int, term: int, attempt: int, boot_id: str, revision: int = 0) -> str:
     """Return the key of `StartTask`."""
-    return f"task/{client.index}/{client.incarnation}/{round_number}/{term}/{attempt}/{boot_id}"
+    return f"task/{client.index}/{client.incarnation}/{round_number}/{term}/{attempt}/{boot_id}/{revision}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

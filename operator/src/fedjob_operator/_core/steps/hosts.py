@@ -10,10 +10,12 @@ from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import CurrentRound
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import ClientApi, CountExamples
 from fedjob_operator._core.state.clients import clients_per_pod, hosted_clients
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.guests import guest_workers
 from fedjob_operator._core.state.observed import Observed, PodView
 from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import ClientCount, CountRequest
@@ -32,15 +34,20 @@ def is_host(context: Context, pod: PodView) -> bool:
     return hosted_clients(context.job, pod.role, pod.index) is not None
 
 
-def by_pod(context: Context, clients: Iterable[int]) -> Iterator[tuple[PodView, list[int]]]:
-    """Yield the ready pods of some clients, each with its share of them."""
+def by_pod(
+    context: Context, clients: Iterable[int], training: CurrentRound | None = None
+) -> Iterator[tuple[PodView, list[int]]]:
+    """Yield the ready pods of some clients, each with its share. For a round's ``training``, guests are elsewhere."""
     pods = context.pods
-    shares: dict[int, list[int]] = {}
+    workers = guest_workers(training)
+    shares: dict[int, tuple[PodView, list[int]]] = {}
     for index in clients:
-        if index in pods.ready:
-            shares.setdefault(pods.clients[index].index, []).append(index)
-    for share in shares.values():
-        yield pods.clients[share[0]], share
+        resident = workers.get(index, index)
+        if resident in pods.ready:
+            pod = pods.clients[resident]
+            _, share = shares.setdefault(pod.index, (pod, []))
+            share.append(index)
+    yield from shares.values()
 
 
 def announced(context: Context, index: int) -> ClientInfo | ClientCount | None:

@@ -28,6 +28,7 @@ from fedjob_operator._core.steps.csv_columns import intended_columns
 from fedjob_operator._core.steps.divergence import describe_divergence, recovered
 from fedjob_operator._core.steps.hosts import announced, countings
 from fedjob_operator._core.steps.secure_sums import sealed_clients
+from fedjob_operator._core.steps.sharing import dealt
 from fedjob_operator._core.steps.survey import intended_survey
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.secure_api import Purpose
@@ -134,13 +135,14 @@ def _started(context: Context, status: FederatedJobStatus) -> FederatedJobStatus
 
 
 def with_open_intent(context: Context, current: CurrentRound) -> CurrentRound:
-    """Return the intent with its deadline and the limit of weights. A repeated attempt keeps its limit."""
+    """Return the intent with deadline, limit of weights and guests. A repeated attempt keeps the last two."""
     deadline = after(context.now, context.spec.round_policy.deadline_seconds)
     is_sealed = sealed_clients(context.status, Purpose.UPDATE, current.number) is not None
     limit = current.max_weight
     if not limit and not is_sealed:
         limit = max_weight(context, current)
-    return current.model_copy(update={"state": IntentState.OPEN, "deadline": deadline, "max_weight": limit})
+    update = {"state": IntentState.OPEN, "deadline": deadline, "max_weight": limit, "guests": dealt(context, current)}
+    return current.model_copy(update=update)
 
 
 def max_weight(context: Context, current: CurrentRound) -> int | None:

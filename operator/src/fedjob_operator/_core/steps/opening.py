@@ -44,6 +44,7 @@ from fedjob_operator._core.steps.intents import (
     with_open_intent,
 )
 from fedjob_operator._core.steps.retries import after_failure
+from fedjob_operator._core.steps.sharing import shared_ranges
 from fedjob_operator._core.steps.survey import pooled
 from fedjob_operator._core.steps.tasks import base_of_round
 from fedjob_protocol._codes.errors import ErrorCode
@@ -199,6 +200,7 @@ def open_action(context: Context, current: CurrentRound, *, is_held: bool = Fals
         max_model_bytes=spec.model.max_bytes,
         survey=survey,
         has_hosts=has_hosts(spec),
+        shared_ranges=shared_ranges(context),
         privacy=client_privacy(spec),
         update_type=spec.training.update_type,
         is_held=is_held,

@@ -43,7 +43,7 @@ def follow_progress(context: Context, step: Step, pending: Sequence[int]) -> Ste
     due = _due(context, current)
     if due is None or context.now < due:
         return step.waking(due)
-    pods = list(islice(by_pod(context, pending), MAX_PROGRESS_CLIENTS))
+    pods = list(islice(by_pod(context, pending, current), MAX_PROGRESS_CLIENTS))
     answers = context.seen.progress
     unasked = [pod for pod, _ in pods if pod.incarnation not in answers or answers[pod.incarnation].due != due]
     if unasked:

@@ -42,7 +42,8 @@ from fedjob_operator._core.state.clients import (
 )
 from fedjob_operator._core.state.conditions import departed_members, failed, progressing
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.state.guests import guest_workers, revision
+from fedjob_operator._core.state.observed import PodRole, PodView
 from fedjob_operator._core.steps.adoption import adopted, missing_objective
 from fedjob_operator._core.steps.convergence import concluded
 from fedjob_operator._core.steps.evaluation import evaluate
@@ -54,6 +55,7 @@ from fedjob_operator._core.steps.progress import follow_progress
 from fedjob_operator._core.steps.retries import after_abandonment
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, exchange
 from fedjob_operator._core.steps.secure_totals import described
+from fedjob_operator._core.steps.sharing import recalled
 from fedjob_operator._core.steps.survey import conduct
 from fedjob_operator._core.steps.tasks import (
     failure_report,
@@ -134,6 +136,8 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     if disagreement := reported_disagreement(context, view.failed):
         return disagreement
     pending = _pending(current, view)
+    if status := recalled(context, current, pending):
+        return Step(status=status)
     step = Step(status=_with_progress(context, current, view, pending))
     if view.state is RoundState.OPEN:
         step = _serve_pending(context, step, current, view, pending)
@@ -183,15 +187,17 @@ def _serve_pending(
     wanted = pods.ready if pods.ready.issuperset(pending) else frozenset(pods.wanted)
     reports = []
     present = []
+    workers = guest_workers(current)
     for index in pending:
-        if absence := _why_absent(context, index, wanted):
+        is_served_as_guest = index in workers and index in wanted
+        if not is_served_as_guest and (absence := _why_absent(context, index, wanted)):
             reason, message = absence
             reports.append(failure_report(context, current, index, reason, message))
         else:
             present.append(index)
     step = step.acting(*reports)
-    for _, clients in by_pod(context, present):
-        step = _assign(context, step, current, clients, view)
+    for pod, clients in by_pod(context, present, current):
+        step = _assign(context, step, current, pod, clients, view)
     return step.acting(*countings_ahead(context, current.number))
 
 
@@ -257,10 +263,11 @@ def _why_absent(context: Context, index: int, wanted: Collection[int]) -> tuple[
     return reason, pod_exit.message
 
 
-def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequence[int], view: RoundView) -> Step:
+def _assign(
+    context: Context, step: Step, current: CurrentRound, pod: PodView, clients: Sequence[int], view: RoundView
+) -> Step:
     """Return the step that also sends a ready pod the task of its participants, if it does not have it."""
-    pod = context.pods.clients[clients[0]]
-    key = task_key(pod, current.number, context.status.term, current.attempt, view.boot_id)
+    key = task_key(pod, current.number, context.status.term, current.attempt, view.boot_id, revision(current))
     if context.seen.accepted.get(pod.index) == key:
         return step
     if current.number == 0 and (search := await_model_url(context, current.attempt, step)):

@@ -20,9 +20,11 @@ from fedjob_operator._core.scheduling.startup import model_origin
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
 from fedjob_operator._core.state.clients import client_group, pod_clients
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.guests import revision
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodView
 from fedjob_operator._core.steps.csv_columns import with_columns
 from fedjob_operator._core.steps.hosts import api_of, is_host
+from fedjob_operator._core.steps.sharing import guests_among
 from fedjob_operator._core.steps.survey import pooled
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import (
@@ -68,7 +70,11 @@ def start_task(
         **work,
     )
     return StartTask(
-        pod=client, round=current.number, task=with_columns(context, client, task), api=api_of(context, client)
+        pod=client,
+        round=current.number,
+        task=with_columns(context, client, task),
+        api=api_of(context, client),
+        revision=revision(current),
     )
 
 
@@ -132,6 +138,7 @@ def _training_work(
         "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
         "config": training_config(job, round_number=number, index=pod.index),
         "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
+        "guests": guests_among(context, pod, clients),
         "sum_url": _aggregator_url(context, sum_path),
         "masked_attempt": current.attempt if is_masked else None,
         "queries": _query_plan(context, current, pod) if traits(job.spec).has_queries else None,

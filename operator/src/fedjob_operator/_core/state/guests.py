@@ -1,0 +1,24 @@
+"""Look up where the participants of a round train. A *guest* does so at another worker of its group than its own."""
+
+from collections.abc import Iterable
+
+from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import pod_index
+
+
+def guest_workers(current: CurrentRound | None) -> dict[int, int]:
+    """Return the worker of each guest."""
+    dealt = current.guests if current else None
+    return {client: guests.worker for guests in dealt or () for client in guests.clients}
+
+
+def training_pods(job: FederatedJob, current: CurrentRound | None, clients: Iterable[int]) -> dict[int, int]:
+    """Return the index of the pod that trains each of some participants."""
+    workers = guest_workers(current)
+    return {index: workers[index] if index in workers else pod_index(job, index) for index in clients}
+
+
+def revision(current: CurrentRound) -> int:
+    """Return a number that changes when guests return to their own workers, which then need their tasks again."""
+    return len(current.guests or ())
