@@ -1982,6 +1982,32 @@ spec:
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
+                  guests:
+                    description: 'In stateless groups: the participants that train at another worker than their own.'
+                    type: array
+                    maxItems: 10000
+                    items:
+                      description: Participants that a worker trains for other workers of its group.
+                      type: object
+                      properties:
+                        worker:
+                          description: Index of the worker's first client.
+                          type: integer
+                          minimum: 0
+                          maximum: 9999
+                        clients:
+                          description: Indices of the participants, ascending.
+                          type: array
+                          maxItems: 10000
+                          items:
+                            type: integer
+                            minimum: 0
+                            maximum: 9999
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - worker
+                      - clients
+                    x-kubernetes-list-type: atomic
                   reported:
                     description: Number of verified reports.
                     type: integer
