@@ -57,7 +57,8 @@ class StepTask(Message):
     guests: dict[ClientIndex, int | None] | None = Field(
         default=None, max_length=MAX_PARTICIPANTS, exclude_if=is_absent
     )
-    """The clients that belong to other hosts of the group, each with the number of examples that it has there."""
+    """Set if the hosts of a group share the round: the clients of other hosts, each with the number of examples that it
+    has there. A further request in the same attempt may then add clients."""
     seed: Seed = 0
     """The seed of the initial model."""
     preparation: Preparation | None = None
@@ -84,7 +85,7 @@ class StepTask(Message):
         problem = self._round_problem() if is_round else self._statistic_problem()
         if problem:
             raise ValueError(problem)
-        if self.guests and (not is_round or self.round == 0 or self.masked_attempt or self.queries):
+        if self.guests is not None and (not is_round or self.round == 0 or self.masked_attempt or self.queries):
             raise ValueError("only a training without masks and queries has guests")
         return self
 
@@ -127,6 +128,24 @@ class StepTask(Message):
         if origin.token is not None:  # only another job's model comes with a token
             return None
         return ModelReference(round=origin.round, digest=origin.digest)
+
+    def with_clients_of(self, earlier: "StepTask") -> "StepTask":
+        """Return this task with the clients of another request in the same attempt, if hosts share the round.
+
+        Such requests may overtake each other, so none takes a client away.
+        """
+        if self.guests is None or earlier.guests is None or not self.has_address_of(earlier):
+            return self
+        seeds = earlier.seeds | self.seeds
+        return self.model_copy(update={"clients": tuple(seeds), "seeds": seeds, "guests": earlier.guests | self.guests})
+
+    def has_address_of(self, other: "StepTask") -> bool:
+        """Return whether the answers to two tasks go to one attempt at a round, in one term of the operator."""
+        ours = self.destination
+        theirs = other.destination
+        if ours is None or theirs is None or self.round != other.round:
+            return False
+        return (ours.term, ours.attempt, ours.boot_id) == (theirs.term, theirs.attempt, theirs.boot_id)
 
     @property
     def model_url(self) -> str | None:

@@ -90,6 +90,8 @@ class Steps:
         self._check_round(posted)
         if posted.masked_attempt:
             posted = self._with_own_seeds(posted)
+        if self.round is not None:
+            posted = posted.with_clients_of(self.round.posted)
         self.round = self._run(self.round, posted)
         if self.statistic is not None and self.statistic.task.round < posted.round:
             self.drop_late_statistic()

@@ -216,8 +216,9 @@ def _redirected(task: Task, new: Task) -> Next:
     """Accept a new destination, or further clients, for the current work."""
     is_statistic = new.posted.destination is None
     repeats_fetch = is_statistic and task.reason is Reason.TRANSFER_FAILED  # the same request then means a new try
-    has_new_clients = not new.clients <= task.clients  # within an attempt, a host may get its clients back from another
-    if new.address == task.address and not repeats_fetch and not has_new_clients:
+    has_new_clients = not new.clients <= task.clients
+    is_extended = has_new_clients and getattr(new.posted, "guests", None) is not None  # another host has dropped out
+    if new.address == task.address and not repeats_fetch and not is_extended:
         return task, _NO_NEW_STEP
     is_same_attempt = new.attempt == task.attempt
     task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)

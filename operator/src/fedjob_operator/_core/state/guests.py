@@ -20,5 +20,5 @@ def training_pods(job: FederatedJob, current: CurrentRound | None, clients: Iter
 
 
 def revision(current: CurrentRound) -> int:
-    """Return a number that changes when guests return to their own workers, which then need their tasks again."""
-    return len(current.guests or ())
+    """Return a number that changes with the deal, since the workers then need their tasks again."""
+    return hash(tuple((guests.worker, guests.clients) for guests in current.guests)) if current.guests else 0

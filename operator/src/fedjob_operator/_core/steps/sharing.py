@@ -17,7 +17,7 @@ from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.stateless import is_stateless
 from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, LayoutEntry
 from fedjob_operator._core.scheduling.deal import deal
-from fedjob_operator._core.state.clients import clients_per_pod, groups_of, pod_clients
+from fedjob_operator._core.state.clients import client_group, clients_per_pod, groups_of, pod_clients
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import PodPhase, PodView
 from fedjob_operator._core.steps.hosts import announced
@@ -90,10 +90,17 @@ def _examples(context: Context, index: int) -> int | None:
     return info.examples if info else None
 
 
-def guests_among(context: Context, pod: PodView, clients: Iterable[int]) -> dict[int, int | None] | None:
-    """Return the guests among the clients of a pod's task, each with the examples that its own worker has counted."""
+def guests_among(
+    context: Context, current: CurrentRound, pod: PodView, clients: Iterable[int]
+) -> dict[int, int | None] | None:
+    """Return the guests in a pod's task, each with the examples that it has at home; ``None`` if the pod takes none."""
+    info = context.seen.infos.get(pod.incarnation)
+    if current.guests is None or info is None or not info.takes_guests:
+        return None
+    if not is_stateless(context.spec, client_group(context.job, pod.index)):
+        return None
     own = pod_clients(context.job, pod.index)
-    return {index: _examples(context, index) for index in clients if index not in own} or None
+    return {index: _examples(context, index) for index in clients if index not in own}
 
 
 def recalled(context: Context, current: CurrentRound, pending: Iterable[int]) -> FederatedJobStatus | None:

@@ -60,7 +60,8 @@ def start_task(
     else:
         clients = tuple(participants) or (client.index,)
         work = _training_work(context, current, client, clients, base)
-    sender = EACH_CLIENT if len(clients) > 1 else clients[0]  # a host puts each client in place of this placeholder
+    may_have_several = len(clients) > 1 or work.get("guests") is not None
+    sender = EACH_CLIENT if may_have_several else clients[0]  # a host puts each client in place of this placeholder
     task = StepTask(
         job_uid=context.job.training_uid,
         round=current.number if base else 0,
@@ -138,7 +139,7 @@ def _training_work(
         "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
         "config": training_config(job, round_number=number, index=pod.index),
         "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
-        "guests": guests_among(context, pod, clients),
+        "guests": guests_among(context, current, pod, clients),
         "sum_url": _aggregator_url(context, sum_path),
         "masked_attempt": current.attempt if is_masked else None,
         "queries": _query_plan(context, current, pod) if traits(job.spec).has_queries else None,

@@ -80,6 +80,8 @@ class SingleUploads(ToAggregator):
     def __init__(self, task: StepTask, transfer: Transfer, recorder: MetricsRecorder, about: Outgoing) -> None:
         super().__init__(task, transfer, recorder, about)
         self._outbox = Outbox()
+        self._requested: frozenset[int] = frozenset()
+        """The clients of the last request."""
 
     @property
     @override
@@ -99,6 +101,15 @@ class SingleUploads(ToAggregator):
     @override
     def drop_delivered(self) -> None:
         self._outbox.drop_delivered()
+
+    @override
+    async def direct(self, task: StepTask, *, is_same_attempt: bool) -> None:
+        # A request that only adds clients leaves those alone that the aggregator has already.
+        settled = self._requested.difference(self.unsettled) if task.has_address_of(self.task) else frozenset()
+        self._requested = frozenset(task.clients)
+        if settled:
+            task = task.model_copy(update={"clients": tuple(self._requested - settled)})
+        await super().direct(task, is_same_attempt=is_same_attempt)
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
