@@ -48,7 +48,7 @@ class Outcome:
     kills: int
 
 
-def run(subject, cell, root, rounds_before_kill=1):
+def run(subject, cell, root, rounds_before_kill=1, **fields):
     shutil.copy(Path(__file__).with_name("own_code.py"), root)
     shutil.copy(ROOT / "examples/13-own-analysis/src/own_analysis/__init__.py", root / "own_analysis.py")
     for name, columns in cohorts(subject.cohort).items():
@@ -59,7 +59,8 @@ def run(subject, cell, root, rounds_before_kill=1):
     settings = environment_of(faults, root) if faults else {}
     address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
     listen = ("--listen", address, "--tls-cert", certificate) if cell.place == "member" else ()
-    file = write_manifest(root, _job(subject, cell))
+    document = _job(subject, cell)
+    file = write_manifest(root, document | {"spec": document["spec"] | fields})
     with live_run(file, root / "run", *listen, settings=settings) as job, ExitStack() as stack:
 
         def start(index):

@@ -1,4 +1,4 @@
-"""A committed round is evaluated before the next one starts."""
+"""A committed round is evaluated before the status adopts it."""
 
 from dataclasses import replace
 
