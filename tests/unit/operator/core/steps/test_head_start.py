@@ -4,16 +4,18 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.status import Images, JobWarning, Metric
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.state.context import LOCAL, Platform
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._records.round_states import RoundState
-from tests.support.builders import a_job, of_type, only, pod, record, seen, settled
+from fedjob_protocol.aggregator_api import RoundView
+from tests.support.builders import BOOT, a_job, of_type, only, pod, record, seen, settled
 
 JOB = a_job().rounds(5).evaluated()
 CLUSTER = Platform(images=Images(client="client:1", aggregator="aggregator:1"))
 NOISE = {"differential": {"unit": "Client", "noiseMultiplier": 2, "clipNorm": 1, "maxEpsilon": 1000, "delta": 1e-5}}
+PRIVATE = JOB.having(privacy=NOISE, strategy={"weighting": "Uniform"})
 
 
 def committed(number=2):
@@ -21,12 +23,20 @@ def committed(number=2):
     return what.round(number, RoundState.COMMITTED, record=record(number, 0, 1, 2, expects_evaluation=True))
 
 
+def holding(what, participants):
+    view = RoundView(round=3, state=RoundState.OPEN, term=1, attempt=1, boot_id=BOOT, held_for=participants)
+    replicas = {key: replace(replica, held=view) for key, replica in what.observed.replicas.items()}
+    return what.with_observed(replicas=replicas)
+
+
 def openings(job, what=None, *, number=2, platform=LOCAL, **status):
-    job = job.in_round(number, 0, 1, 2).with_status(**{"metrics": [{"name": "accuracy", "value": 0.5}]} | status)
-    return of_type(settled(job, what or committed(number), platform=platform)[1], OpenRound)
+    job = job.in_round(number, 0, 1, 2).with_status(**{"metrics": (Metric(name="accuracy", value=0.5),)} | status)
+    job, decision = settled(job, what or committed(number), platform=platform)
+    assert job.status.reason == "Evaluating", job.status.message
+    return of_type(decision, OpenRound)
 
 
-@pytest.mark.parametrize("job", [JOB, JOB.objective(), JOB.having(privacy=NOISE)], ids=["plain", "objective", "noise"])
+@pytest.mark.parametrize("job", [JOB, JOB.objective(), PRIVATE], ids=["plain", "objective", "noise"])
 def test_the_next_round_is_opened_as_held(job):
     (opening,) = openings(job)
     assert (opening.round, opening.spec.base.round, opening.spec.is_held) == (3, 2, True)
@@ -37,7 +47,7 @@ def test_the_next_round_is_opened_as_held(job):
     [
         JOB.rounds(2),
         JOB.evaluated(modes=["Evaluator", "Clients"]),
-        JOB.objective().having(privacy=NOISE),
+        PRIVATE.objective(),
         JOB.objective().having(model={"name": "mlp", "exclude": ["b1"]}),
     ],
     ids=["last round", "clients evaluate", "noise that may be dropped", "personal layers that may be dropped"],
@@ -47,11 +57,11 @@ def test_these_jobs_wait_for_the_evaluation(job):
 
 
 def test_the_first_evaluation_may_fail_the_job_so_no_budget_is_spent_before_it():
-    assert openings(JOB.having(privacy=NOISE), metrics=[]) == []
+    assert openings(PRIVATE, metrics=()) == []
 
 
 def test_a_client_that_cannot_undo_a_training_waits_if_the_round_may_be_repeated():
-    warnings = [{"reason": "StateNotStorable", "round": 1, "message": "a lock"}]
+    warnings = (JobWarning(reason="StateNotStorable", round=1, message="a lock"),)
     assert openings(JOB, warnings=warnings)
     assert openings(JOB.objective(), warnings=warnings) == []
 
@@ -74,12 +84,12 @@ def test_an_aggregator_of_an_earlier_release_gets_no_held_round():
 
 @pytest.mark.parametrize(("held_for", "tasks"), [((0, 1, 2), 3), ((0, 1), 0)])
 def test_tasks_go_only_to_the_participants_that_the_aggregator_holds(held_for, tasks):
-    job, decision = settled(JOB.in_round(2, 0, 1, 2), committed().round(3, RoundState.OPEN, held_for=held_for))
+    job, decision = settled(JOB.in_round(2, 0, 1, 2), holding(committed(), held_for))
     assert len(of_type(decision, StartTask)) == tasks
     assert job.status.message == "round 2 is committed and being evaluated; round 3 has begun"
 
 
 def test_the_stored_intent_releases_the_round():
-    what = seen().aggregator(committed=2).ready(0, 1, 2).evaluator().round(3, RoundState.OPEN, held_for=(0, 1, 2))
+    what = holding(committed(), (0, 1, 2))
     opening = only(settled(JOB.in_round(3, 0, 1, 2), what)[1], OpenRound)
     assert (opening.round, opening.spec.attempt, opening.spec.is_held) == (3, 1, False)
