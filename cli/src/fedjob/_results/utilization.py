@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.stateless import binding, is_stateless
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_time import Activity
 from fedjob_operator._core.steps.hosts import has_hosts
@@ -75,6 +76,6 @@ def _special_remedy(job: FederatedJob, cause: str) -> str | None:
     if cause not in (Activity.SLOWER_CLIENTS, Activity.NOT_SELECTED) or not has_hosts(job.spec):
         return None
     fewer_workers = "raise `clientsPerPod` or `roundPolicy.clientsPerRound`, so that each worker has several in a round"
-    if all(group.stateless for group in job.spec.client_groups):
+    if all(is_stateless(job.spec, group) or binding(job.spec, group) for group in job.spec.client_groups):
         return f"To even out the clients, {fewer_workers}."
     return f"If the clients keep no state, set `clientGroups[].stateless: true`. Otherwise {fewer_workers}."

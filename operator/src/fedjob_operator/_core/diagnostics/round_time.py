@@ -18,8 +18,10 @@ from heapq import heapify, heappop, heappush
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, is_secure
-from fedjob_operator._core.state.clients import is_due, pod_index
+from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._core.state.clients import is_due
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.guests import training_pods
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -107,9 +109,11 @@ def _add(total: dict[Activity, float], times: Times, factor: float = 1.0) -> Non
 
 def _lanes(context: Context, record: RoundRecord) -> dict[int, _Lane]:
     """Return the lanes of the participants by the index of their pod, except those of pods that never started."""
+    reported = [item.client for item in record.contributors]
+    pod_of = training_pods(context.job, _intent(context, record), {*record.participants, *reported})
     lanes = defaultdict[int, _Lane](_Lane)
     for item in record.contributors:
-        lane = lanes[pod_index(context.job, item.client)]
+        lane = lanes[pod_of[item.client]]
         lane.trained += item.train_seconds or 0.0
         lane.uploaded = max(lane.uploaded, item.transfer_seconds)
         lane.reported_at = max(lane.reported_at, item.received_seconds)
@@ -119,11 +123,16 @@ def _lanes(context: Context, record: RoundRecord) -> dict[int, _Lane]:
         if 0 < ready_at < lane.reported_at:  # it was replaced during the attempt
             lane.absent = ready_at
     reasons = {failure.client: failure.reason for failure in record.failed}
-    for client in sorted(set(record.participants).difference(item.client for item in record.contributors)):
-        index = pod_index(context.job, client)
-        if index in lanes or has_on_demand_pods(context.spec) or _is_held(context.pods.clients.get(client)):
+    for client in sorted(pod_of.keys() - reported):
+        index = pod_of[client]
+        if index in lanes or has_on_demand_pods(context.spec) or _is_held(context.pods.clients.get(index)):
             lanes[index].loss = _loss(reasons.get(client))
     return lanes
+
+
+def _intent(context: Context, record: RoundRecord) -> CurrentRound | None:
+    current = context.status.current_round
+    return current if current and current.number == record.round else None
 
 
 def _loss(reason: str | None) -> Activity:
@@ -243,7 +252,7 @@ def _awaited_pods(context: Context, record: RoundRecord, previous_commit: dateti
         if pod and pod.phase is PodPhase.READY and pod.since <= record.started_at:
             waits.append((pod.since - previous_commit).total_seconds())
     # On-demand pods are gone by now. But the intent has got its deadline when they were ready.
-    intent = context.status.current_round
-    if intent and intent.number == record.round and intent.deadline and intent.started_at:
+    intent = _intent(context, record)
+    if intent and intent.deadline and intent.started_at:
         waits.append((intent.deadline - intent.started_at).total_seconds() - context.spec.round_policy.deadline_seconds)
     return max(waits)

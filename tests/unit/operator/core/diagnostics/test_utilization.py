@@ -7,6 +7,7 @@ import pytest
 from fedjob._results.utilization import utilization_lines
 from fedjob_aggregator._rounds.abridging import abridged_contributors
 from fedjob_operator._adapters.metrics import OperatorMetrics
+from fedjob_operator._api.guests import Guests
 from fedjob_operator._api.status import KeptVolume, RecentRound
 from fedjob_operator._api.utilization import Utilization
 from fedjob_operator._core.diagnostics.round_time import Activity
@@ -107,6 +108,11 @@ def test_a_worker_counts_once():
     workers = a_job().clients(30, clientsPerPod=10, stateless=False)
     assert seconds(workers, committed, seen().ready(0, 10, 20)) == {"Training": 8, "NotSelected": 6, "SlowerClients": 4}
     assert "stateless" in utilization_lines(after(workers, committed, seen().ready(0, 10, 20)))[1][1]
+
+
+def test_a_guest_counts_at_the_worker_that_trains_it():
+    workers = a_job().clients(20, clientsPerPod=10).in_round(2, 0, 1, guests=(Guests(worker=10, clients=(1,)),))
+    assert seconds(workers, timed({0: (2, 2), 1: (2, 2)}), seen().ready(0, 10)) == {"Training": 4}
 
 
 def test_members_count_unless_they_are_gone():
