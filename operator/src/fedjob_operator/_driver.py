@@ -31,6 +31,7 @@ import kopf
 from typing_extensions import override
 
 from fedjob_operator._adapters import metrics
+from fedjob_operator._adapters.contenders import Contenders
 from fedjob_operator._adapters.hub import HttpHub
 from fedjob_operator._adapters.kube.client import KubeClient, Login
 from fedjob_operator._adapters.kube.disruption_budgets import DisruptionBudgets
@@ -369,6 +370,8 @@ class Dependencies:
     """Held while the refusal of an invalid spec is written."""
     without_room: set[str] = field(default_factory=set)
     """Unique ids of the pods that wait for resources that others hold."""
+    contenders: Contenders = field(default_factory=Contenders)
+    """The jobs that lack GPUs."""
     hub: Callable[[KubePods], HttpHub] | None = None
     """Returns a job's adapter for the hub of its federation."""
 
@@ -408,6 +411,8 @@ class JobDriver:
             on_pass=metrics.PASS_DURATIONS.observe,
             platform=shared.platform,
             others_lack_room=lambda: bool(shared.without_room),
+            contention=partial(shared.contenders.view, key.uid),
+            contend=partial(shared.contenders.report, key.uid, self.cache.changed),
             read_log=reader,
             save_log=LogSaver(api, reader, clock, shared.platform.jobs).save if reader else None,
         )

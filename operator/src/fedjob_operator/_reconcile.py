@@ -31,6 +31,7 @@ from fedjob_operator._core.scheduling.startup import claimed
 from fedjob_operator._core.state import actions
 from fedjob_operator._core.state.actions import Action
 from fedjob_operator._core.state.conditions import is_finished, is_progress_only
+from fedjob_operator._core.state.contention import Contender, Contention
 from fedjob_operator._core.state.context import LOCAL, Platform, Step
 from fedjob_operator._core.state.observed import (
     Direction,
@@ -114,6 +115,10 @@ class Reconciler:
     platform: Platform = LOCAL
     others_lack_room: Callable[[], bool] = lambda: False
     """Returns whether a pod of any job waits for resources that others hold."""
+    contention: Callable[[], Contention | None] = lambda: None
+    """Returns the job's view of all that lack GPUs."""
+    contend: Callable[[Contender | None], None] = lambda _: None
+    """Called with the job as those see it, once its status is stored."""
     read_log: Callable[[PodView], Awaitable[PodLog]] | None = None
     """Returns the end of a pod's log; only pods with several containers need it."""
     save_log: Callable[[FederatedJob, PodView], Awaitable[None]] | None = None
@@ -182,8 +187,10 @@ class Reconciler:
                 except StoreUnavailableError as error:
                     await self._pause(str(error))
                 except UnreadableJobError as error:
+                    self.contend(None)
                     await self._until_changed(error)
         finally:
+            self.contend(None)
             await self._performer.close()
 
     async def _drive(self) -> FederatedJob | None:
@@ -220,11 +227,14 @@ class Reconciler:
             self.on_pass(loop.time() - started)
             if is_finished(decision.status) and not decision.actions and not self.platform.looks_after_finished:
                 return job
+            self.contend(decision.contender)
             await self._wait(decision, now, held_back)
 
     def _observe(self, job: FederatedJob) -> Observed:
         """Return the known state of the job's pods and programs, without calling any of them."""
         seen = self._observations.look(self._pods(), others_lack_room=self.others_lack_room())
+        if contention := self.contention():
+            seen = replace(seen, contention=contention)
         if self.direct:
             seen = replace(seen, direction=self.direct(job, seen))
         if job.status.federation:
@@ -378,6 +388,7 @@ class Reconciler:
         They may be older than the other operator's status: compared with it, an old state of the aggregator would look
         like lost checkpoints.
         """
+        self.contend(None)
         await self._performer.close()
         seconds = self._takeovers.stand_down_seconds(self.clock())
         log.warning("another operator runs this job in term %d, pausing for %g s", term, seconds)
@@ -388,6 +399,7 @@ class Reconciler:
     async def _pause(self, why: str) -> None:
         """Back off after a failure of the store. Failures count across passes, which a retry library would not do."""
         self._store_failures += 1
+        self.contend(None)  # other jobs must not wait for one that cannot store its part
         log.warning("cannot read or write the job: %s; trying again", why)
         await asyncio.sleep(backoff_seconds(self._store_failures, FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS))
 

@@ -63,6 +63,7 @@ from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.lifecycle.spec_record import with_spec_record
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
+from fedjob_operator._core.scheduling.giving_way import await_gpus, contending, with_trial
 from fedjob_operator._core.scheduling.gpu_use import device_rechecks
 from fedjob_operator._core.scheduling.leadership import appointments, lead
 from fedjob_operator._core.scheduling.pods import listening, plan_pods, replace_uncallable
@@ -262,6 +263,9 @@ def _train(context: Context) -> Step:
     if isinstance(planned, Step):
         return planned
     context = planned
+    status = with_trial(context)
+    if status is not context.status:  # giving way to another job is stored before any pod is deleted
+        return Step(status=status)
 
     # The clients must agree on their columns, their classes and their base model before a round may go on.
     step = compare_columns(context) or compare_announced(context) or _advance(context)
@@ -277,7 +281,7 @@ def _train(context: Context) -> Step:
     actions = (*context.pods.actions, *step.actions, *device_rechecks(context))
     step = replace(step, status=status, actions=actions)
     step = with_tallies(context, step)
-    step = listening(context, step)
+    step = contending(context, listening(context, step))
     return step.waking(context.pods.wake_at).waking(active_until(context, status))
 
 
@@ -333,7 +337,7 @@ def _advance(context: Context) -> Step:
     if status.volume and status.start_time is None:
         can_start, waits_until = may_start(context)
         return begin_continuation(context, can_start, waits_until)
-    waiting = await_sites(context)
+    waiting = await_gpus(context) or await_sites(context)
     step = waiting or Step(status=status)
     if status.current_round is not None and not waiting:
         step = drive(context, status.current_round, state)

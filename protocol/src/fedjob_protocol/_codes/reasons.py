@@ -274,6 +274,12 @@ class Reason(StrEnum):
         ),
         Trait.ACTIONABLE | Trait.NO_ROOM | Trait.REPORTED,
     )
+    GIVING_WAY = (
+        "GivingWay",
+        "The job lacks GPUs, and leaves those that it cannot use to another job that may then train. This is no failure.",
+        "Nothing to do: its pods return within a minute, and the job continues once they find GPUs.",
+        Trait.BEFORE_PODS | Trait.NO_QUORUM,
+    )
     GPU_UNUSED = (
         "GpuUnused",
         "A pod that requested GPUs computes on the CPU, or on only some of them; the message has the cause.",

@@ -58,12 +58,14 @@ def skipped_clients(context: Context) -> frozenset[int]:
 def last_progress(context: Context, *others: datetime | None) -> datetime:
     """Return the time from which the limit of a turn counts: the end of the last turn, or the latest of ``others``.
 
-    No turn can begin without the operator, the aggregator and a federation's sites. So it is not before their return.
+    No turn can begin without the operator, the aggregator and a federation's sites. So it is not before their return,
+    nor before that of a job that has given way.
     """
     current = context.status.current_round
     since = current.turns.since if current and current.turns else None
     continued = context.status.federation.continued_at if context.status.federation else None
-    return max(filter(None, (since, continued, context.seen.began_at, context.leader.since, *others)))
+    returned = context.status.giving_way.continued_at if context.status.giving_way else None
+    return max(filter(None, (since, continued, returned, context.seen.began_at, context.leader.since, *others)))
 
 
 def _demand(

@@ -24,6 +24,7 @@ from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator._api.status import training_end
 from fedjob_operator._api.types import LateJoiners
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.scheduling.gpu_shortage import withdrawn_slots
 from fedjob_operator._core.scheduling.on_demand_pods import plan_on_demand
 from fedjob_operator._core.scheduling.quorum import quorum_loss
 from fedjob_operator._core.state.actions import (
@@ -88,6 +89,8 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     inventory = take_inventory(job, seen)
     is_on_demand = has_on_demand_pods(job.spec)
     plan = plan_on_demand(context, inventory, asked) if is_on_demand else _plan_permanent(context, inventory)
+    if withdrawn := withdrawn_slots(context, inventory):
+        plan = replace(plan, slots=plan.slots - withdrawn, queued=frozenset())
     is_reading_kept_volume = job.status.volume is not None and job.status.volume.round is None
     # The earlier job of a kept volume may have left no round to train, so clients have to wait.
     if is_reading_kept_volume or training_end(job.status):

@@ -1,7 +1,7 @@
 """Start, suspend and resume a job.
 
-A job that cannot start in time releases its pods and tries again later. Otherwise two jobs that each hold half of a
-cluster's GPUs would wait for each other forever.
+A job that cannot start in time releases its pods and tries again later. That frees what `giving_way` does not, such
+as CPUs and the GPUs of a job that a queue has admitted.
 
 Suspending abandons an open round at once, since people suspend a job to get its GPUs now. Its number and participants
 stay in the status, and the resumed job repeats it with them, as after a restart of the aggregator.
@@ -76,6 +76,8 @@ def watch_startup(context: Context, step: Step) -> Step:
     status = step.status
     if status.startup is None:
         return Step(status=begin_startup(context, status).status, actions=step.actions, wake_at=step.wake_at)
+    if status.giving_way and status.giving_way.trial:  # its end wakes the job
+        return step
     limit = after(status.startup.began_at, context.spec.startup_deadline_seconds)
     if context.now < limit:
         return step.waking(limit)
@@ -136,7 +138,7 @@ def without_attempt(status: FederatedJobStatus) -> FederatedJobStatus:
         # Whatever aggregator comes next gets a new attempt.
         update = {"state": IntentState.PROVISIONING, "boot_id": None, "deadline": None, "reported": 0, "turns": None}
         current = current.model_copy(update=update)
-    return status.model_copy(update={"current_round": current, "startup": None})
+    return status.model_copy(update={"current_round": current, "startup": None, "giving_way": None})
 
 
 def suspending(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:

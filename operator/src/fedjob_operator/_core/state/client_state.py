@@ -44,6 +44,12 @@ def has_state_claims(job: FederatedJob) -> bool:
     return not has_opted_out and bool(job.status.keeps_sealed_updates)
 
 
+def has_lasting_state(job: FederatedJob, group: ClientGroup) -> bool:
+    """Return whether the state of a group's clients is on volumes that outlast their pods."""
+    has_ledgers = differential(job.spec.privacy, PrivacyUnit.RECORD) is not None  # these give each client a claim too
+    return has_state_claims(job) or has_ledgers or _brings_volume(group)
+
+
 def keeps_sealed_updates(spec: FederatedJobSpec) -> bool:
     """Return whether the parties of a new job get claims by default: after the seal, they must not lose their input."""
     return is_secure(spec) and _can_provision(spec) and any(not group.external for group in spec.client_groups)
@@ -100,9 +106,7 @@ def _risks_sealed_updates(job: FederatedJob) -> bool:
     is_on_cluster = job.status.images is not None
     if not is_on_cluster or not is_secure(spec):
         return False
-    if has_state_claims(job) or differential(spec.privacy, PrivacyUnit.RECORD):  # both give each client a claim
-        return False
-    return not all(group.external or _brings_volume(group) for group in spec.client_groups)
+    return not all(group.external or has_lasting_state(job, group) for group in spec.client_groups)
 
 
 def _brings_volume(group: ClientGroup) -> bool:

@@ -142,7 +142,9 @@ def finish(
     kind = ConditionType.FAILED if failed else ConditionType.COMPLETE
     status = set_condition(status, kind, reason, message, now=now)
     status = set_condition(status, ConditionType.PROGRESSING, reason, message, holds=False, now=now)
-    return status.model_copy(update={"completion_time": now, "current_round": None, "startup": None})
+    return status.model_copy(
+        update={"completion_time": now, "current_round": None, "startup": None, "giving_way": None}
+    )
 
 
 def is_finished(status: FederatedJobStatus) -> bool:

@@ -20,6 +20,7 @@ from fedjob_operator._api.status import FederatedJobStatus, Images
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import Action
 from fedjob_operator._core.state.clients import PodSlot
+from fedjob_operator._core.state.contention import Contender
 from fedjob_operator._core.state.inventory import Inventory, NotReady, SlotState, newest_aggregator
 from fedjob_operator._core.state.observed import Observed, PodPhase, PodView
 from fedjob_protocol.aggregator_api import AggregatorState, ReplicaRole, RoundView
@@ -207,6 +208,8 @@ class Step:
     """Time to decide again if nothing happens."""
     unanswered: frozenset[int] = frozenset()
     """The clients that the survey waits for, if this is one of its steps."""
+    contender: Contender | None = None
+    """The job as the others see it, if it lacks GPUs."""
 
     def acting(self, *actions: Action) -> Self:
         """Return the step with further actions."""

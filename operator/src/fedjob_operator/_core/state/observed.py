@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from fedjob_operator._api.status import Origin
 from fedjob_operator._api.volumes import VolumeRecord
+from fedjob_operator._core.state.contention import Contention
 from fedjob_operator._core.state.roles import PodRole as PodRole  # noqa: PLC0414 - exported
 from fedjob_protocol._codes.reasons import REPORTED, Reason
 from fedjob_protocol._compat.old_names import moved
@@ -328,6 +329,8 @@ class Observed:
     pods: tuple[PodView, ...] = ()
     others_lack_room: bool = False
     """True if a pod of any job waits for resources that others hold."""
+    contention: Contention | None = None
+    """Set while the job lacks GPUs: whether it and other such jobs give way to each other."""
     replicas: Mapping[str, ReplicaSeen] = field(default_factory=dict)
     """Answers of the aggregators by incarnation."""
     infos: Mapping[str, ClientInfo] = field(default_factory=dict)

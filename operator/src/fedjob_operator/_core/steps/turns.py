@@ -13,6 +13,7 @@ from datetime import datetime
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, min_reports
 from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, Turns
+from fedjob_operator._core.scheduling.gpu_shortage import giving
 from fedjob_operator._core.scheduling.on_demand_pods import last_progress
 from fedjob_operator._core.scheduling.pods import plan_pods
 from fedjob_operator._core.state.context import Context, Step
@@ -39,7 +40,7 @@ class _Backlog:
 def take_turns(context: Context) -> Context | Step:
     """Return the context with pods for the clients whose answers are missing, or the step that skips some."""
     current = context.status.current_round
-    if current is None or not has_on_demand_pods(context.spec):
+    if current is None or not has_on_demand_pods(context.spec) or giving(context.status):
         return context
     backlog = _backlog(context, current)
     if backlog is None:  # not known yet
