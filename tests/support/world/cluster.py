@@ -433,6 +433,8 @@ def serve(program: Any, request: Request, answer: Answer) -> None:
             reply(ReplacedClients(clients=[]))
         case ["GET", "info"]:
             program.read_info(reply)
+        case ["GET", "rounds", number] if isinstance(program, SimulatedClient):
+            program.read_task(int(number), reply)
         case ["GET", "rounds", number]:
             settled = request.query.get("settled")
             program.watch_round(int(number), None if settled is None else int(settled), reply)

@@ -31,7 +31,7 @@ class GpuCluster(SimulatedCluster):
     def __init__(self, loop: MemoryLoop, rng: Random, nodes: tuple[int, ...], quota: int | None = None) -> None:
         super().__init__(loop, rng)
         self._nodes = {f"node-{index}": gpus for index, gpus in enumerate(nodes)}
-        self._quota = quota
+        self.quota = quota
         self._create = self.api.create
         self.api.create = self._create_within_quota
         self.history: dict[str, list[Document]] = {}
@@ -67,7 +67,7 @@ class GpuCluster(SimulatedCluster):
 
     async def _create_within_quota(self, kind: Kind, namespace: str, document: Document, *, dry_run: bool = False):
         requested = sum(map(gpus_of, (document, *self.gpu_pods())))
-        if self._quota is not None and gpus_of(document) and requested > self._quota:
+        if self.quota is not None and gpus_of(document) and requested > self.quota:
             raise ApiRefusedError("pods are forbidden: exceeded quota: gpus", status=403, reason="Forbidden")
         return await self._create(kind, namespace, document, dry_run=dry_run)
 

@@ -276,7 +276,7 @@ class Reason(StrEnum):
     )
     GIVING_WAY = (
         "GivingWay",
-        "The job lacks GPUs, and leaves those that it cannot use to another job that may then train. This is no failure.",
+        "The job lacks GPUs, and leaves those that it has to another job, which may then train. This is no failure.",
         "Nothing to do: its pods return within a minute, and the job continues once they find GPUs.",
         Trait.BEFORE_PODS | Trait.NO_QUORUM,
     )

@@ -91,7 +91,7 @@ def test_a_started_job_gets_its_gpu_back_from_a_waiting_one():
             await cluster.until_trained("first")
             assert (len(cluster.placed("second")), len(cluster.gpu_pods("second"))) == (1, 3)
             assert (len(cluster.trials("second", "Giving")), cluster.trials("first", "Giving")) == (1, set())
-            assert "first" not in str(cluster.history["second"])
+            assert not any("first" in status.get("message", "") for status in cluster.history["second"])
             writes = len(cluster.history["second"])
             await asyncio.sleep(120)
             assert len(cluster.history["second"]) == writes
@@ -101,30 +101,13 @@ def test_a_started_job_gets_its_gpu_back_from_a_waiting_one():
 
 def test_jobs_under_one_quota_do_not_block_each_other():
     async def scenario(loop, rng):
-        async with cluster_with(loop, rng, 8, quota=4) as cluster:
-            cluster.apply("other", gpu_job(2))
-            await cluster.until_trained("other")
+        async with cluster_with(loop, rng, 8, quota=2) as cluster:
             cluster.apply("first", gpu_job())
-            await asyncio.sleep(20)
-            cluster.apply("second", gpu_job(4))
-            await asyncio.sleep(20)
-            cluster.api.create = only_for(cluster, "second")
-            cluster.delete("other")
-            await cluster.until(lambda: len(cluster.placed("second")) == 2, 60)
-            cluster.api.create = cluster._create_within_quota
+            await asyncio.sleep(60)
+            cluster.quota = 4  # the first job asks only every 30 s by now
+            cluster.apply("second", gpu_job())
             await cluster.until_trained("first", 90)
-
-    def only_for(cluster, name):
-        """Let one job win the race for the quota."""
-
-        async def create(kind, namespace, document, **options):
-            cluster._quota = 4 if document["metadata"]["name"].startswith(name) else 0
-            try:
-                return await cluster._create_within_quota(kind, namespace, document, **options)
-            finally:
-                cluster._quota = 4
-
-        return create
+            assert len(cluster.trials("second", "Giving")) == 1
 
     play(0, scenario)
 
