@@ -2538,13 +2538,67 @@ spec:
                 description: Set while the job shares too few GPUs with other jobs.
                 type: object
                 properties:
-                  since:
-                    description: Start of the trial.
+                  trial:
+                    description: The current trial.
+                    type: object
+                    properties:
+                      role:
+                        description: Giving (the job has no pending pods with GPUs) or Receiving (other jobs give way to it).
+                        type: string
+                        enum:
+                        - Giving
+                        - Receiving
+                      since:
+                        description: Time at which the job took this role.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      until:
+                        description: Latest end of the trial.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      gpus:
+                        description: 'Giving: the GPUs that the job releases. Receiving: those that it holds and is offered.'
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                    required:
+                    - role
+                    - since
+                    - until
+                  isResting:
+                    description: True from the release of the job's GPUs until it has enough again. Its round waits, and uses
+                      no attempts.
+                    type: boolean
+                  continuedAt:
+                    description: Time at which the job last went on after giving way. Time limits count from here at the earliest.
                     type: string
                     format: date-time
                     maxLength: 64
-                required:
-                - since
+                  failedTrials:
+                    description: Set if other jobs have given way in vain; unset once the job has its GPUs.
+                    type: object
+                    properties:
+                      count:
+                        description: Number of such trials in a row.
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      gpus:
+                        description: Most GPUs that the job held and was offered. With more, it gets another trial at once.
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      retryAt:
+                        description: Earliest time of another trial with no more GPUs.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                    required:
+                    - count
+                    - gpus
+                    - retryAt
               utilization:
                 description: The share of the clients' time that went into training, and the largest cause of waiting.
                 type: object
