@@ -170,7 +170,9 @@ def _may_have_only_copy(context: Context, group: ClientGroup, pod: PodView) -> b
     # A party of secure aggregation keeps its key.
     if traits(spec).keeps_memory or spec.model.exclude or spec.training.local_baseline or is_secure(spec):
         return True
-    if group.stateless or (group.stateless is None and not runs_own_code(spec, group)):
+    if group.stateless is not None:
+        return not group.stateless
+    if not runs_own_code(spec, group):
         return False
     # The user's code has no state if its clients would have announced one. Noise hides that, and release 0.2 is silent.
     info = context.seen.infos.get(pod.incarnation)
