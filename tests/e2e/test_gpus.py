@@ -78,6 +78,28 @@ def test_a_job_reports_waiting_for_gpus_and_starts_when_they_are_free(kubectl, g
 
 
 @pytest.mark.slow
+def test_a_waiting_job_gives_back_the_gpu_that_a_started_one_has_lost(kubectl, gpus):
+    gpus.set(4)
+    small = {"clients": 3, "rounds": MANY_ROUNDS, "group": {"gpus": 1}, "evaluation": {"modes": []}, "objective": None}
+    kubectl.apply(digits("first", training=LONG_TRAINING, **small))
+    kubectl.wait_for_job("first", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
+    kubectl.apply(digits("second", **small))
+
+    def holds_one(status: dict) -> bool:
+        return status.get("gpus") == {"requested": 3, "held": 1, "waiting": 2}
+
+    kubectl.wait_for_job("second", holds_one, "the fourth GPU", JOB_SECONDS)
+    kubectl("delete", "pod", running(kubectl, client_selector("first"))[0])
+    kubectl.wait_for_job("second", lambda status: "continuedAt" in status.get("givingWay", {}), "a trial", JOB_SECONDS)
+    before = committed(kubectl.status("first"))
+    kubectl.wait_for_job("first", lambda status: committed(status) > before + 1, "further rounds", JOB_SECONDS)
+    kubectl.wait_for_job("second", holds_one, "the return of its pods", JOB_SECONDS)
+    kubectl("delete", RESOURCE, "first", "--wait=false")
+    status = kubectl.wait_for_job("second", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
+    assert (status.get("failedAttempts", 0), status.get("stoppedPods")) == (0, None)
+
+
+@pytest.mark.slow
 def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kubectl, gpus):
     quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 20}}
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **quorum))

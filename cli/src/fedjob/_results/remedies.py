@@ -8,7 +8,7 @@ with several clients.
 import re
 from typing import Final
 
-from fedjob._results.scheduling import scheduling_remedy
+from fedjob._results.scheduling import scheduling_remedy, trial_remedy
 from fedjob._results.workload import export_of
 from fedjob_operator._api.status import has_opened_round_1, may_correct_code
 from fedjob_operator._api.types import Phase, as_object, entries
@@ -16,7 +16,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.transfers import REMEDIES
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.conditions import is_finished
-from fedjob_protocol._codes.reasons import ACTIONABLE, Reason
+from fedjob_protocol._codes.reasons import ACTIONABLE, NO_ROOM, Reason
 from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN
 from fedjob_protocol.config import CLAIM_FOLDER
 
@@ -195,6 +195,8 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
         remedy = f"{remedy} {_CHECK_AT_SITE}"
     if cause in (Reason.UNSCHEDULABLE, Reason.GPU_UNAVAILABLE):
         remedy = scheduling_remedy(cause, message).replace("NAME", target)
+    if cause in NO_ROOM and (advice := trial_remedy(status.giving_way, remedy)):
+        remedy = advice
     remedy = export_of(job).remedies.get(cause, remedy)  # the job's workload may have better advice
     is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
     if not remedy or not is_on_cluster:

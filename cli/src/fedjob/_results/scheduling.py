@@ -9,6 +9,7 @@ only rule out nodes where the pod does not belong, so they come after the causes
 import re
 from typing import Final
 
+from fedjob_operator._api.giving_way import GivingWay, TrialRole
 from fedjob_protocol._codes.reasons import Reason
 
 _TIED_BY_VOLUME: Final = (
@@ -71,6 +72,18 @@ _REASON: Final = re.compile(rf"(?:{Reason.UNSCHEDULABLE}|{Reason.GPU_UNAVAILABLE
 _GPU_SHORTAGE: Final = re.compile(r"Insufficient |GPUs? (?:is|are) missing")
 _END: Final = re.compile(r"preemption: |; ")
 """The rest is about evicting other pods, or about another pod of the job."""
+
+
+def trial_remedy(state: GivingWay | None, remedy: str) -> str | None:
+    """Return the next step for a pod without room, if other jobs give way to its job, or have done so in vain."""
+    if state and state.trial and state.trial.role is TrialRole.RECEIVING:
+        return "Wait a minute: other jobs that cannot train are leaving their GPUs to this one."
+    if state and state.failed_trials:
+        return (
+            "Other jobs have left their GPUs to this one, which did not help, so it now comes after them. Check that "
+            f"its pods fit the nodes and the quota. {remedy}"
+        )
+    return None
 
 
 def scheduling_remedy(cause: Reason, message: str) -> str:

@@ -763,7 +763,7 @@ class FederatedJobStatus(Answer):
     gpus: Gpus | None = None
     """Number of GPUs; unset if none are requested."""
     giving_way: GivingWay | None = Field(default=None, exclude_if=is_absent)
-    """Set while the job shares too few GPUs with other jobs."""
+    """Set once the job has taken part in a trial, in which jobs that lack GPUs give way to one of them."""
     utilization: Utilization | None = Field(default=None, exclude_if=is_absent)
     """The share of the clients' time that went into training, and the largest cause of waiting."""
     participation: str | None = Field(default=None, max_length=MAX_PARTICIPATION, exclude_if=is_absent)
