@@ -2535,7 +2535,7 @@ spec:
                     minimum: 0
                     maximum: 9007199254740991
               givingWay:
-                description: Set while the job shares too few GPUs with other jobs.
+                description: Set once the job has taken part in a trial, in which jobs that lack GPUs give way to one of them.
                 type: object
                 properties:
                   trial:
