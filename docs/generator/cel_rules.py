@@ -12,6 +12,7 @@ from typing import Final
 
 from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
+from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
 from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, ONLY_FOR_SCRIPTS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -216,6 +217,11 @@ _CLIENT_GROUP: Final = (
         rule=f"!has(self.clientsPerPod) || self.clientsPerPod == 1 || !{_has_script('self')}",
         message=NO_HOSTS,
         field=".clientsPerPod",
+    ),
+    Validation(
+        rule="!has(self.training) || !has(self.training.localSteps) || !has(self.training.epochs)",
+        message=STEPS_OR_EPOCHS,
+        field=".training.localSteps",
     ),
 )
 

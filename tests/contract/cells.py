@@ -97,6 +97,8 @@ def _job(subject, cell):
     def group(name):
         own = {"replicas": 2, "clientsPerPod": 2 if cell.place == "host" else 1, "data": {"path": f"{name}.csv"}}
         place = {"external": {"minClients": 2}} if cell.place == "member" else own
+        if name in subject.group_training:
+            place["training"] = subject.group_training[name]
         return {"name": name, **place, **({"trainer": subject.trainer} if subject.trainer else {})}
 
     has_model = subject.model != "none"
@@ -128,6 +130,8 @@ def _member_options(subject, root, index):
         "statistics": {},
         "report": {"localBaseline": "localBaseline" in subject.training},
     }
+    if steps := subject.group_training.get(site, {}).get("localSteps"):
+        policy["limits"] = {"stepsPerRound": 2 * steps}  # a local baseline may count as many again
     if subject.has_formula:
         policy["trainers"] = [f"builtin:{subject.parameters.get('model', subject.cohort)}"]
         policy["trainers"] += [f"builtin:{family}" for family in subject.families]

@@ -8,6 +8,7 @@ from fedjob_protocol.algorithms import Analysis, Traits
 
 _ALONE = {"localBaseline": True}
 _TOGETHER = {"vectorize": True}
+_UNEQUAL = {"north": {"localSteps": 7}, "south": {"epochs": 2, "batchSize": 16}}
 _SMOKER = {"name": "smoker", "categories": [0, 1]}
 
 
@@ -24,6 +25,8 @@ class Subject:
     columns: tuple = ()
     """For ``privacy.columns``, besides or instead of the inputs of a cohort."""
     training: dict = field(default_factory=dict)
+    group_training: dict = field(default_factory=dict)
+    """The own ``training`` of some groups, by their names."""
     outcome: dict | None = None
     """The parameters of its tables, unless it predicts whether a patient is ill."""
     families: tuple = ()
@@ -119,6 +122,11 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "together": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1, "clipNorm": 1}, training=_TOGETHER),
     "Median, together": Subject("Median", TRAITS["Median"], training=_TOGETHER),
     "Scaffold, together and alone": Subject("Scaffold", TRAITS["Scaffold"], training=_TOGETHER | _ALONE),
+    "unequal groups": Subject("FedNova", TRAITS["FedNova"], group_training=_UNEQUAL),
+    "unequal groups, together and alone": Subject(
+        "Scaffold", TRAITS["Scaffold"], training=_TOGETHER | _ALONE, group_training=_UNEQUAL
+    ),
+    "unequal groups with queries": Subject("own_code:Asking", Traits(has_queries=True), group_training=_UNEQUAL),
     "own algorithm": Subject("own_code:Cooling", Traits()),
     "own queries": Subject("own_code:Asking", Traits(has_queries=True), trainer="own_code:Momentum"),
     "own analysis": Subject(

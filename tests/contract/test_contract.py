@@ -15,6 +15,7 @@ QUICK = {
     "Boosting": {"member-masked-killed", "host-plain-undisturbed"},
     "Scaffold": {"host-plain-killed"},
     "trainer with state": {"process-masked-killed", "member-plain-killed"},
+    "unequal groups": {"member-masked-killed"},
     "own algorithm": {"host-masked-killed"},
 }
 """The cells of `make test-integration`."""

@@ -82,6 +82,11 @@ ALLOWED = (
 OWN_STRATEGY = {"name": "Own", "parameters": {"mu": 0.5, "deep": {"er": [1, 2]}}}
 REFUSED = (
     Change(
+        before={"clientGroups": [{**GROUP, "training": {"localSteps": 5}}]},
+        after={"clientGroups": [{**GROUP, "training": {"localSteps": 6}}]},
+        refused="spec.clientGroups[0].training.localSteps: cannot be changed (5 before, 6 now)",
+    ),
+    Change(
         before=sites(),
         after=sites("north"),
         refused="spec.clientGroups[0].external.members: cannot be changed in a federation, whose sites approve the "

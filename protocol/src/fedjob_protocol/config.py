@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 from pydantic import Field, Strict
 from pydantic.json_schema import SkipJsonSchema
 
+from fedjob_protocol._privacy.group_training import GroupAmount
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._records.local_baseline import BaselineConfig
 from fedjob_protocol._registry.algorithm_traits import parameters_for_sites, traits_of
@@ -243,8 +244,11 @@ class ClientConfig(Message):
     baseline: BaselineConfig | None = Field(default=None, exclude_if=is_absent)
     """The settings of ``training.localBaseline``. An older client refuses the field, and so the job."""
     training: TrainingConfig | None = Field(default=None, exclude_if=is_absent)
-    """The training settings, if some trainers cannot follow them and have to refuse the job at their start. Tasks have
-    the settings that count."""
+    """The training settings, if some trainers cannot follow them and have to refuse the job at their start, or if a
+    member's group has its own batch size, for the audit log. Tasks have the settings that count."""
+    group_training: tuple[GroupAmount, ...] | None = Field(default=None, max_length=100, exclude_if=is_absent)
+    """With secure sums, if groups train differently: the values of all groups, which each party signs. An older client
+    refuses the field, and so the job."""
 
     @property
     def keeps_comparison(self) -> bool:

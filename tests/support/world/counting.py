@@ -38,6 +38,18 @@ class Counting(Stateful):
         self.calls = state["calls"]
 
 
+class Stepping(Counting):
+    """Multiplies its change of ``calls`` by its steps, and reports the batch size of an evaluation as its loss."""
+
+    def train(self, params, config):
+        update = super().train(params, config)
+        update.delta["calls"] *= config.local_steps or config.epochs
+        return update
+
+    def evaluate(self, params, config):
+        return {"loss": float(config.batch_size)}
+
+
 class Remembering(Algorithm):
     """Sets ``calls`` to the rounds that each contributor remembers, with one bit for each."""
 

@@ -18,6 +18,7 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform
+from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
@@ -79,11 +80,11 @@ def measured_needs(
     if user_has_chosen or _have_ample_room(job, groups, processes, machine, home):
         return {}
     job = with_layout(job)  # gives each group its range of client indices
-    by_kind: dict[object, Need | None] = {}  # groups with the same trainer and devices are measured once
+    by_kind: dict[object, Need | None] = {}  # groups with the same trainer, devices and batches are measured once
     needs = {}
     for entry in job.status.layout:
         if entry.count and (group := client_group(job, entry.first)) in groups:
-            kind = (group.trainer, group.device, group.gpus)
+            kind = (group.trainer, group.device, group.gpus, training_of(job.spec, group).batch_size)
             if kind not in by_kind:
                 by_kind[kind] = _measured(job, entry.first, home, import_path)
             if need := by_kind[kind]:

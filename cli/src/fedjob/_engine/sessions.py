@@ -27,6 +27,7 @@ from fedjob._manifest.reading import load_manifest
 from fedjob._manifest.requirements import check_requirements
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
+from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import clients_per_round, federation_of, over_select
 from fedjob_operator._api.spec import External
@@ -189,7 +190,10 @@ def session_job(template: FederatedJob, request: TrainingRequest, *, places: int
     spec = document["spec"]
     spec["rounds"] = request.rounds or spec["rounds"]
     training = {"learningRate": request.learning_rate, "epochs": request.epochs, "batchSize": request.batch_size}
-    spec["training"] = {**spec.get("training", {}), **_without_none(training)}
+    # The only group's values become the job's, so that a request can replace them.
+    of_template = dump(training_of(template.spec, template.spec.client_groups[0]))
+    spec["clientGroups"][0].pop("training", None)
+    spec["training"] = {**of_template, **_without_none(training)}
     # The request counts the training examples of one client, and the manifest those of all.
     train_samples = None if request.num_train_samples is None else request.num_train_samples * places
     if samples := _without_none({"maxTrainSamples": train_samples, "maxTestSamples": request.num_validation_samples}):

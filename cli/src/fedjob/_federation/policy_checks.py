@@ -17,7 +17,7 @@ from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.offered_terms import offered_terms
 from fedjob_protocol._policy.method_rules import code_objections
 from fedjob_protocol._policy.rules import objections
-from fedjob_protocol._policy.sum_rules import leak_objections, roster_leak, state_objections, weight_leak
+from fedjob_protocol._policy.sum_rules import leak_objections, roster_leak, state_objections, training_leak, weight_leak
 from fedjob_protocol._policy.terms import Objection
 from fedjob_protocol.config import ClientConfig
 
@@ -49,6 +49,7 @@ def sum_refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer)
         return
     may_skip_sites = min_reports(spec) < num_clients(spec) or min_sites(spec) < len(sites_of(spec))
     leaks = roster_leak(absent=(), may_skip_sites=may_skip_sites) | weight_leak(config, update_weighting(spec))
+    leaks |= training_leak(config)
     yield from map(_in_words, state_objections(config))
     yield from map(_in_words, leak_objections(leaks, _allowed_leaks(offer)))
 

@@ -1,22 +1,25 @@
 """Warn of leaks that a job's privacy settings leave open, and name the settings that close them.
 
 ``fedjob validate`` and `Job.validate` show these warnings. Secure aggregation reveals only the sum of the updates of a
-round's clients, its *parties*; but sums can still reveal one party if the parties change, or their weights differ.
+round's clients, its *parties*; but sums can still reveal one party if the parties change, or weights or steps differ.
 """
 
 from collections.abc import Iterator
 
+from fedjob_operator._api.group_training import unequal_amounts
 from fedjob_operator._api.resolve import (
     clients_per_round,
     group_capacity,
     group_size,
     is_secure,
+    layout,
     min_clients,
     num_clients,
     traits,
 )
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._core.steps.budget import RESTART_WARNING, settings_of
+from fedjob_protocol._policy.sum_rules import UNEQUAL_TRAINING
 from fedjob_protocol.aggregator_api import Weighting
 
 
@@ -32,6 +35,11 @@ def privacy_warnings(spec: FederatedJobSpec) -> Iterator[str]:
         yield (
             "secure aggregation is weighted by examples, and unequal weights can show one party's update if its values "
             "are small; to avoid it, set spec.strategy.weighting to Uniform"
+        )
+    if is_secure(spec) and unequal_amounts(spec, layout(spec)):
+        yield (
+            "the groups train differently, so sites that require secure aggregation refuse the job unless they allow "
+            f"{UNEQUAL_TRAINING}; to avoid it, give all groups the same training"
         )
     differential_privacy = settings_of(spec)
     if differential_privacy and spec.model.init_from:  # the budget does not cover the training of that initial model

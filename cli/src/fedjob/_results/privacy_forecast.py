@@ -18,6 +18,7 @@ from fedjob._errors import DataError
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform, warn
 from fedjob._results.partition import count_examples
+from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.resolve import clients_per_round, over_select
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -92,6 +93,8 @@ class _Client(NamedTuple):
     examples: int | None
     rounds: Sequence[int]
     """The rounds that select it, ascending."""
+    batch_size: int
+    epochs: int
 
 
 class _Spending(NamedTuple):
@@ -106,16 +109,20 @@ def forecast(job: FederatedJob, home: Path) -> Forecast | None:
     settings = settings_of(job.spec)
     if settings is None:
         return None
-    selected = _selections(job)
-    known = [_Client(examples=None, rounds=rounds) for rounds in selected.values()]
-    uncounted_selections: set[Sequence[int]] = set()
+    groups = wanted_clients(with_layout(job))
+    clients = {}
+    for index, rounds in _selections(job).items():
+        training = training_of(spec, groups[index])
+        clients[index] = _Client(examples=None, rounds=rounds, batch_size=training.batch_size, epochs=training.epochs)
+    known = list(clients.values())
+    uncounted: set[_Client] = set()
     if settings.unit is PrivacyUnit.RECORD:
         examples = _examples(job, home)
-        known = [_Client(examples[index], rounds) for index, rounds in selected.items() if index in examples]
-        uncounted_selections = {rounds for index, rounds in selected.items() if index not in examples}
+        known = [client._replace(examples=examples[index]) for index, client in clients.items() if index in examples]
+        uncounted = {client for index, client in clients.items() if index not in examples}
     assumed: list[list[_Client]] = []
-    if uncounted_selections:
-        assumed = [[_Client(count, rounds) for rounds in uncounted_selections] for count in ASSUMED_EXAMPLES]
+    if uncounted:
+        assumed = [[client._replace(examples=count) for client in uncounted] for count in ASSUMED_EXAMPLES]
     return Forecast(
         unit=settings.unit,
         delta=settings.delta,
@@ -175,12 +182,12 @@ def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_
     spendings = []
     last_round = spec.rounds
     needed = 0.0
-    for examples, rounds in dict.fromkeys(clients):
+    for examples, rounds, batch_size, epochs in dict.fromkeys(clients):
         if examples is None:  # the whole update counts, once in a round
             rate = 1.0
             steps = 1
         else:
-            rate, steps = record_steps(examples, spec.training.batch_size, spec.training.epochs)
+            rate, steps = record_steps(examples, batch_size, epochs)
         trainings = len(rounds)
         epsilon = spent(rate, noise, trainings * steps, delta)
         spendings.append(_Spending(epsilon, trainings, examples))

@@ -4,6 +4,7 @@ It has all that stays the same over the rounds: model, data, trainer and privacy
 starts. A member, which its site starts, gets it in a request after it has registered.
 """
 
+from fedjob_operator._api.group_training import training_of, unequal_amounts
 from fedjob_operator._api.data_claims import as_mounted
 from fedjob_operator._api.resolve import (
     built_in_parameter,
@@ -84,6 +85,7 @@ def client_config(
     hosted = hosted_clients(job, role, index) if as_host else None
     is_member = group.external is not None and not is_evaluator
     starts_script = is_script(group.trainer) and not is_member
+    training = training_of(spec, group)
     return ClientConfig(
         job_uid=job.training_uid,
         job_name=job.metadata.name,
@@ -105,13 +107,14 @@ def client_config(
         model_digest=model_digest,
         max_model_bytes=spec.model.max_bytes,
         # A member's site checks these two against its policy before it accepts the job.
-        epochs=spec.training.epochs if group.external else None,
-        local_steps=spec.training.local_steps if group.external else None,
+        epochs=training.epochs if group.external else None,
+        local_steps=training.local_steps if group.external else None,
         **ClientConfig.naming(strategy_settings(spec)),  # the fields that name the algorithm
         privacy=None if is_evaluator else client_privacy(spec),
         project=project_of(spec) if is_member else None,
         baseline=None if is_evaluator else _baseline(spec),
-        training=None if is_evaluator else _training_to_check(job, has_own_trainer=group.trainer is not None),
+        training=None if is_evaluator else _training_at_start(job, group, index),
+        group_training=unequal_amounts(spec, job.status.layout) if is_secure(spec) and not is_evaluator else None,
         hosts=len(hosted) if hosted else None,
         stateless=bool(group.stateless) and runs_own_code(spec, group) and not is_evaluator,
     )
@@ -140,14 +143,15 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     return config.model_copy(update={**update, "columns": columns, "class_names": names})
 
 
-def _training_to_check(job: FederatedJob, *, has_own_trainer: bool) -> TrainingConfig | None:
-    """Return the settings of the training, if only the client can tell whether its trainer follows them."""
-    training = job.spec.training
-    depends_on_trainer = training.vectorize or (training.local_steps and has_own_trainer)
-    if not depends_on_trainer:
+def _training_at_start(job: FederatedJob, group: ClientGroup, index: int) -> TrainingConfig | None:
+    """Return the settings of the training, if the client has to check that its trainer follows them, or to log them."""
+    training = training_of(job.spec, group)
+    depends_on_trainer = training.vectorize or (training.local_steps and group.trainer)
+    is_audited = group.external and group.training and group.training.batch_size
+    if not depends_on_trainer and not is_audited:
         return None
     same_in_all_rounds = {"seed": 0, "learning_rate": training.learning_rate}
-    return training_config(job, round_number=1, index=0).model_copy(update=same_in_all_rounds)
+    return training_config(job, round_number=1, index=index).model_copy(update=same_in_all_rounds)
 
 
 def _baseline(spec: FederatedJobSpec) -> BaselineConfig | None:

@@ -11,13 +11,15 @@ from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob_operator._api.resolve import built_in_model, data_set_name, group_size, scripts_of
+from fedjob_operator._api.group_training import training_of
+from fedjob_operator._api.resolve import built_in_model, data_set_name, group_size, script_of
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, Training
 from fedjob_operator._api.types import dump
-from fedjob_operator._core.state.clients import client_indices
+from fedjob_operator._core.state.clients import client_group, client_indices
 from fedjob_operator._report.job_results import JobResults
 
 WITHHELD: Final = "(withheld)"
+_AMOUNTS: Final = ("localSteps", "epochs", "batchSize")
 _SECRET_NAME: Final = re.compile(r"(token|secret|passw(or)?d|pwd|credentials?|key)$", re.IGNORECASE)
 _SECRET_VALUE: Final = re.compile(r"://[^/]*@|://.*\?|(password|pwd|secret|token)\W?[=:]", re.IGNORECASE)
 """A URL with a login or a query, or a connection string."""
@@ -72,7 +74,7 @@ def _model(spec: FederatedJobSpec) -> dict[str, Any]:
     return {"name": spec.model.name, "parameters": None if is_pretrained else dict(spec.model.parameters)}
 
 
-def _by_group(name: str, groups: Sequence[ClientGroup], values: Sequence[str | None]) -> dict[str, str | None]:
+def _by_group(name: str, groups: Sequence[ClientGroup], values: Sequence[object]) -> dict[str, object]:
     if len(set(values)) == 1:
         return {name: values[0]}
     return {f"{name} of {group.name}": value for group, value in zip(groups, values, strict=True)}
@@ -98,16 +100,36 @@ def shown_arguments(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
 
 
 def _local_training(results: JobResults) -> dict[str, Any]:
-    """Return ``training`` without the fields that had no effect. A script has its own values in place of defaults."""
-    spec = results.job.spec
-    fields = spec.training.model_dump(mode="json", by_alias=True, exclude_none=True)
-    if len(scripts_of(spec)) == len(spec.client_groups):
+    return with_group_amounts(results, _in_effect(results))
+
+
+def with_group_amounts(results: JobResults, training: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of ``spec.training``, with steps, epochs and batch size by group if groups have their own."""
+    groups = results.job.spec.client_groups
+    fields = dict(training)
+    if any(group.training for group in groups):
+        of_groups = [_in_effect(results, group) for group in groups]
+        for name in _AMOUNTS:
+            fields.pop(name, None)
+            fields |= _by_group(name, groups, [each.get(name) for each in of_groups])
+    return fields
+
+
+def _in_effect(results: JobResults, group: ClientGroup | None = None) -> dict[str, Any]:
+    """Return the job's or a group's ``training``, without the fields that had no effect."""
+    job = results.job
+    spec = job.spec
+    training = training_of(spec, group) if group else spec.training
+    fields = training.model_dump(mode="json", by_alias=True, exclude_none=True)
+    if all(map(script_of, [group] if group else spec.client_groups)):  # a script has its own values for the defaults
         defaults = Training().model_dump(mode="json", by_alias=True)
         fields = {name: value for name, value in fields.items() if value != defaults.get(name)}
     updates = [update for record in results.records[1:2] for update in record.contributors if update.examples]
+    if group:
+        updates = [update for update in updates if client_group(job, update.client) is group]
     unread = set.intersection(*(set(update.unread or ()) for update in updates)) if updates else set()
     ignored = {to_camel(name) for name in unread}
-    if spec.training.local_steps:
+    if training.local_steps:
         ignored.add("epochs")
     return {name: value for name, value in fields.items() if value and name not in ignored}
 

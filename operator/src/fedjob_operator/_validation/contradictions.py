@@ -27,6 +27,7 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions
+from fedjob_operator._validation.group_training import group_training_contradictions
 from fedjob_operator._validation.parameters import parameter_problems
 from fedjob_operator._validation.privacy import privacy_contradictions
 from fedjob_operator._validation.results import results_contradictions
@@ -48,6 +49,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_strategy_problems(spec),
         *_client_count_problems(spec),
         *_group_problems(spec),
+        *group_training_contradictions(spec),
         *script_contradictions(spec),
         *code_contradictions(spec),
         *_too_large_for_members(spec),

@@ -24,6 +24,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.code import cluster_code_problems
 from fedjob_operator._validation.data_claims import claim_problems
 from fedjob_operator._validation.federation import unapprovable
+from fedjob_operator._validation.group_training import group_training_problems
 from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems
 from fedjob_operator._validation.parameters import builtin_problems, training_problems
@@ -209,6 +210,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
         yield from table_problems(spec)
         yield from baseline_problems(spec)
         yield from local_steps_problems(spec)
+        yield from group_training_problems(spec)
         yield from vectorize_problems(spec)
         yield from stateless_problems(spec)
     if has_on_demand_pods(spec):

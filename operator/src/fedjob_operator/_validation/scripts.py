@@ -18,7 +18,7 @@ from fedjob_protocol._registry.references import is_script
 ONLY_FOR_SCRIPTS: Final = "is only for a script; set trainer to one, such as train.py, or remove it"
 NO_HOSTS: Final = "must be 1, since each client runs the script in a process of its own; remove it"
 NO_SERVERS: Final = "must be 0, since a script cannot predict; get the model with `fedjob model pull`"
-_LOOP_SETTINGS: Final = ("localSteps", "mixedPrecision", "gradientAccumulation", "maxGradNorm")
+_LOOP_SETTINGS: Final = ("mixedPrecision", "gradientAccumulation", "maxGradNorm")
 
 
 def script_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:

@@ -1,8 +1,8 @@
 """A site's rules on the secure sums of a federation's job.
 
 A secure sum hides a site's figures in the total of all sites. It can still leak them if the sites differ between two
-totals, or have different weights. A site accepts such a *leak* by listing its name in ``allow`` below
-``require.secureAggregation``. Both a site's agent and the coordinator's forecast apply these rules.
+totals, have different weights, or train differently. A site accepts such a *leak* by listing its name in ``allow``
+below ``require.secureAggregation``. Both a site's agent and the coordinator's forecast apply these rules.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -10,12 +10,14 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.terms import Objection
+from fedjob_protocol._privacy.group_training import if_unequal
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.config import ClientConfig
 
 SUM_RULE: Final = "require.secureAggregation"
 CHANGING_ROSTER: Final = "ChangingRoster"
 UNEQUAL_WEIGHTS: Final = "UnequalWeights"
+UNEQUAL_TRAINING: Final = "UnequalTraining"
 
 
 def state_objections(job: ClientConfig) -> Iterator[Objection]:
@@ -43,6 +45,14 @@ def weight_leak(job: ClientConfig, weighting: Weighting) -> dict[str, str]:
     """Return ``{name: message}`` for the leak of a job that weights the updates of its sites."""
     if weighting is not Weighting.UNIFORM and job.traits.trains:
         return {UNEQUAL_WEIGHTS: "the sites would have different weights; set strategy.weighting: Uniform"}
+    return {}
+
+
+def training_leak(job: ClientConfig) -> dict[str, str]:
+    """Return ``{name: message}`` for the leak of a job whose groups have different steps, epochs or batch sizes."""
+    if if_unequal(job.group_training or ()):
+        problem = "the groups train differently, so two totals could differ only in one site's update"
+        return {UNEQUAL_TRAINING: f"{problem}; give all groups the same training"}
     return {}
 
 

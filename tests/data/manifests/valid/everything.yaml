@@ -53,6 +53,7 @@ spec:
     device: GPU
     gpus: 1
     backoffLimit: 0
+    training: {localSteps: 40, batchSize: 64}
     data: {path: /data/large, maxTrainSamples: 20000}
     volumeClaimTemplates:
     - metadata: {name: data}
@@ -66,6 +67,7 @@ spec:
     replicas: 0
     maxReplicas: 4
     trainer: my_package.client:MyTrainer
+    training: {epochs: 2}
     device: CPU
   - name: outside
     external: {minClients: 2, members: [north, south], tokenSecretRef: {name: outside-token}}

@@ -115,7 +115,6 @@ def test_validate_reads_the_script_without_running_it(tmp_path):
 @pytest.mark.parametrize(
     ("spec", "field"),
     [
-        ({"training": {"localSteps": 2}}, "localSteps"),
         ({"training": {"mixedPrecision": "BFloat16"}}, "mixedPrecision"),
         ({"training": {"gradientAccumulation": 2}}, "gradientAccumulation"),
         ({"training": {"maxGradNorm": 1}}, "maxGradNorm"),

@@ -55,6 +55,17 @@ def remembered(clients: int, per_pod: int, **policy: int) -> JobBuilder:
     return counted(clients, per_pod).rounds(3).policy(**policy).having(strategy=strategy)
 
 
+def unequal() -> JobBuilder:
+    """Return a job of a host and two processes, whose groups have their own steps and batches."""
+    common = {"trainer": f"{counting.__name__}:Stepping"} | GROUP
+    groups = [
+        {"name": "fast", "replicas": 2, "clientsPerPod": 2, "training": {"localSteps": 8, "batchSize": 64}} | common,
+        {"name": "slow", "replicas": 1} | common,
+        {"name": "small", "replicas": 1, "training": {"epochs": 3, "batchSize": 8}} | common,
+    ]
+    return JOB.having(training={"localSteps": 2}, clientGroups=groups)
+
+
 def study(folder: Path) -> JobBuilder:
     """Return a job of a host and two sites. The last has doses in another unit, and few rows of one ward."""
     groups, rng = [], Random(0)
@@ -79,6 +90,8 @@ JOBS: Final[dict[str, Callable[[Path], JobBuilder]]] = {
     "hosts": lambda _: counted(5, 3),
     "masks": lambda _: counted(3).having(privacy=MASKS),
     "masked hosts": lambda _: counted(5, 2).having(privacy=MASKS),
+    "unequal groups": lambda _: unequal(),
+    "masked unequal groups": lambda _: unequal().having(privacy=MASKS),
     "survey": lambda folder: study(folder).having(minClients=2).policy(minReports=2),
     "masked survey": lambda folder: study(folder).having(privacy=MASKS | {"columns": COLUMNS}),
     "subset": with_subset,
@@ -135,7 +148,7 @@ def many_crashes(rng: Random) -> Faults:
     return Faults(rng=rng, rates=dict.fromkeys((*CRASHES, "answer lost", "request duplicated"), 0.01), budget=12)
 
 
-@pytest.mark.parametrize("name", ["hosts", "masked survey", "survey in turns", "memory"])
+@pytest.mark.parametrize("name", ["hosts", "masked survey", "survey in turns", "memory", "masked unequal groups"])
 def test_a_job_survives_a_schedule_of_crashes(name, prepared):
     which, baseline = prepared(name)
     assert check(which, 1, baseline, faults=many_crashes).faults
@@ -172,6 +185,13 @@ def test_a_job_survives_a_crash_at_any_step(name, crash, prepared):
 @pytest.mark.parametrize("name", ["hosts", "masked hosts", "evaluation in turns"])
 def test_hosts_masks_and_turns_give_the_result_of_plain_processes(name, prepared):
     check_outcome(*prepared(name), prepared("processes")[1], title=name)
+
+
+def test_groups_train_and_evaluate_with_their_own_values_also_under_masks(prepared):
+    plain, masked = (prepared(name)[1] for name in ("unequal groups", "masked unequal groups"))
+    assert [record.digest for record in masked.records] == [record.digest for record in plain.records]
+    for outcome in (plain, masked):
+        assert outcome.records[-1].metrics["loss"] == pytest.approx((64 + 64 + 32 + 8) / 4)
 
 
 def test_the_jobs_reach_what_they_are_to_check(prepared):

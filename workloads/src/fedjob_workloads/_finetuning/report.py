@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import dump
 from fedjob_operator._report.csv_lines import Line, field_lines, measure_lines
 from fedjob_operator._report.document import FineTuning, Report
@@ -19,7 +18,7 @@ from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.methods.training import training
-from fedjob_operator._report.settings import flattened
+from fedjob_operator._report.settings import flattened, with_group_amounts
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
 from fedjob_protocol._registry.builtin import PretrainedParameters
@@ -39,7 +38,7 @@ class FineTuningReport(WorkloadReport):
             base=_base_name(parameters.base),
             revision=parameters.revision,
             digest=parameters.digest,
-            settings=_settings(results.job.spec, parameters),
+            settings=_settings(results, parameters),
         )
         metrics = report.metrics.overall
         sentences = [
@@ -80,10 +79,11 @@ def _base_name(base: str) -> str:
     return base
 
 
-def _settings(spec: FederatedJobSpec, parameters: PretrainedParameters) -> dict[str, Any]:
+def _settings(results: JobResults, parameters: PretrainedParameters) -> dict[str, Any]:
+    spec = results.job.spec
     settings = {name: value for name, value in dump(parameters).items() if name not in ("base", "revision", "digest")}
     of_training = spec.training.model_dump(mode="json", by_alias=True, exclude_none=True)
-    settings |= {name: value for name, value in of_training.items() if value}
+    settings |= with_group_amounts(results, {name: value for name, value in of_training.items() if value})
     settings |= {"strategy": dump(spec.strategy), "seed": spec.seed}
     return dict(flattened(settings))
 

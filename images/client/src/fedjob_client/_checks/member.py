@@ -89,7 +89,7 @@ def _tried(
         lines = list(_private_lines(config, config.privacy, trainer))
         if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
             examples = announced_examples(trainer) or 0
-            plan = manifest if isinstance(manifest, Plan) else read_plan(manifest)
+            plan = manifest if isinstance(manifest, Plan) else read_plan(manifest, config.group)
             budget_rule = record_demand(config)
             site_budget = (budget_rule, state()) if budget_rule else None
             lines += spending(plan, noise, examples, site_budget)

@@ -19,7 +19,7 @@ from fedjob_client.errors import SettingsError
 from fedjob_protocol._privacy import accountant
 from fedjob_protocol._privacy.settings import Differential
 from fedjob_protocol._storage.yaml_files import read_manifest
-from fedjob_protocol.training import TrainingSettings
+from fedjob_protocol.training import GroupTraining, TrainingSettings
 from fedjob_protocol.wire import Answer
 
 
@@ -34,16 +34,28 @@ class Plan(Answer):
     training: _Training | None = None
 
 
+class _Group(Answer):
+    name: str
+    training: GroupTraining | None = None
+
+
+class _Spec(Plan):
+    client_groups: tuple[_Group, ...] = ()
+
+
 class _Manifest(Answer):
-    spec: Plan
+    spec: _Spec
 
 
-def read_plan(manifest: Path) -> Plan:
-    """Read a manifest; raise `SettingsError` if its rounds or training are invalid."""
+def read_plan(manifest: Path, group: str | None = None) -> Plan:
+    """Read the plan of a group from a manifest; raise `SettingsError` if its rounds or training are invalid."""
     try:
-        return _Manifest.model_validate(read_manifest(manifest)).spec
+        spec = _Manifest.model_validate(read_manifest(manifest)).spec
     except ValidationError as error:
         raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
+    own = next((each.training for each in spec.client_groups if each.name == group), None)
+    training = (spec.training or _Training()).model_copy(update=own.overrides()) if own else spec.training
+    return Plan(rounds=spec.rounds, training=training)
 
 
 def spending(

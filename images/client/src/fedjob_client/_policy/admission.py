@@ -18,6 +18,7 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._policy import workload
 from fedjob_protocol._policy.method_rules import epoch_objections, step_objections
 from fedjob_protocol._policy.rules import Stage, objections
+from fedjob_protocol._policy.sum_rules import leak_objections, training_leak
 from fedjob_protocol.config import ClientConfig, ModelConfig, Role
 
 # Earlier releases had these two limits here, and users may import them.
@@ -39,6 +40,8 @@ def permitted(site: SitePolicy, wanted: ClientConfig) -> ClientConfig:
 
     terms = site_terms(site)
     refuse(objections(wanted, terms, Stage.METHOD))  # on privacy, algorithm, trainer and model
+    if rule := site.require.secure_aggregation or site.require.federation_rule:
+        refuse(leak_objections(training_leak(wanted), rule.allow))
     check_named_columns(site, wanted)
     refuse(objections(wanted, terms, Stage.DATA))
 

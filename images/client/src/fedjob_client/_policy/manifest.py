@@ -17,7 +17,8 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
-from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
+from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import parameters_for_sites
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
@@ -36,6 +37,7 @@ from fedjob_protocol.config import (
     ScriptArguments,
     TorchrunProcesses,
 )
+from fedjob_protocol.training import GroupTraining, TrainingSettings
 from fedjob_protocol.wire import Answer, Name
 
 _log = logging.getLogger(__name__)
@@ -67,6 +69,14 @@ class _Strategy(_Part, StrategySettings, extra="ignore"):
     pass
 
 
+class _Training(_Part, TrainingSettings, extra="ignore"):
+    pass
+
+
+class _GroupTraining(_Part, GroupTraining, extra="forbid"):
+    pass
+
+
 class _Group(_Part):
     name: Name
     trainer: str | None = None
@@ -74,13 +84,14 @@ class _Group(_Part):
     torchrun_processes: TorchrunProcesses | None = None
     device: Device = Device.AUTO
     data: DataOverride | None = None
+    training: _GroupTraining = _GroupTraining()
 
 
 class _Spec(_Part):
     seed: int = 0
     model: _Model
     data: _Data | None = None
-    training: dict[str, Any] = Field(default={})
+    training: _Training = _Training()
     strategy: _Strategy = _Strategy()
     privacy: Privacy | None = None
     client_groups: tuple[_Group, ...] = Field(min_length=1, max_length=MAX_GROUPS)
@@ -150,6 +161,16 @@ def _with_allowed_traits(site: SitePolicy, settings: StrategySettings) -> Strate
         raise RefusedError(f"algorithms: {refusal.detail}") from None
 
 
+def _training_of(spec: _Spec, group: _Group) -> TrainingSettings:
+    return spec.training.model_copy(update=group.training.overrides())
+
+
+def _unequal_amounts(spec: _Spec) -> tuple[GroupAmount, ...] | None:
+    """Return the training of all groups if it differs, as if each group had one client."""
+    trainings = (_training_of(spec, group) for group in spec.client_groups)
+    return if_unequal(tuple(GroupAmount.of(each, first=first, count=1) for first, each in enumerate(trainings)))
+
+
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
     """Return the configuration of a group's first client, with placeholders for the names."""
     data = dict(effective_data(spec.data, group.data))
@@ -159,6 +180,7 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         data["parameters"] = united_parameters(spec.data, group.data)
     if partition := data["partition"]:
         data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}
+    training = _training_of(spec, group)
     return ClientConfig(
         job_uid="job",
         job_name="job",
@@ -172,7 +194,8 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         torchrun_processes=group.torchrun_processes,
         device=group.device,
         max_model_bytes=spec.model.max_bytes,
-        epochs=spec.training.get("epochs"),
-        local_steps=spec.training.get("localSteps"),
+        epochs=training.epochs,
+        local_steps=training.local_steps,
+        group_training=_unequal_amounts(spec) if secure_aggregation(spec.privacy) else None,
         privacy=spec.privacy if spec.privacy and spec.privacy.hides_clients else None,
     )

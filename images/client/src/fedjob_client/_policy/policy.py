@@ -143,8 +143,13 @@ class Allowance(StrEnum):
     """A secure sum may lack some of the listed sites, so the difference of two sums may show one site."""
     UNEQUAL_WEIGHTS = sum_rules.UNEQUAL_WEIGHTS
     """Updates are weighted by their numbers of examples, so a sum may show small values of one."""
+    UNEQUAL_TRAINING = sum_rules.UNEQUAL_TRAINING
+    """Groups have their own steps, epochs or batch sizes, so two sums may differ in the update of one site."""
     EXACT_EVALUATION = "ExactEvaluation"
     """Models are evaluated without noise."""
+
+
+_SumAllowance = Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS, Allowance.UNEQUAL_TRAINING]
 
 
 class SecureRule(Message):
@@ -152,10 +157,11 @@ class SecureRule(Message):
 
     parties: Mapping[Identifier, Identity] = Field(min_length=MIN_PARTIES, max_length=MAX_PARTIES)
     """The public key of each site by its name, including this site's. ``fedjob-client key`` prints it."""
-    allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+    allow: tuple[_SumAllowance, ...] = ()
     """Risks that the site accepts. ``ChangingRoster`` allows a sum of any three listed sites, so the server can
     subtract two totals and learn an update. ``UnequalWeights`` allows weights by the number of examples, so a total can
-    show small values of an update."""
+    show small values of an update. ``UnequalTraining`` allows groups with their own steps, epochs or batch size, so the
+    server can repeat a round with other values for one site, and subtract the totals."""
 
     @field_validator("parties")
     @classmethod
@@ -170,7 +176,7 @@ class _FederationRule(Message):
 
     federation: Label
     """In place of ``parties``: the name of the federation whose sites take part. The site confirms their keys."""
-    allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+    allow: tuple[_SumAllowance, ...] = ()
 
 
 class RecordRule(Message):

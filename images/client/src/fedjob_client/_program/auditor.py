@@ -49,10 +49,13 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     declared_columns = asked.privacy.columns if asked.privacy else None
     settings = {"data", "model", "newton", "algorithm", "epochs", "local_steps", "privacy", "seed", "baseline"}
     settings |= {"args", "torchrun_processes"}  # only a script has these
+    settings |= {"group_training"}
     analysis: dict[str, Any] = {
         "trainer": asked.trainer or f"{BUILT_IN}{asked.model.name}",
         **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),
     }
+    if asked.training:
+        analysis["batchSize"] = asked.training.batch_size
     subject: dict[str, Any] = {
         "job": asked.job_name,
         "job_uid": asked.job_uid,

@@ -17,6 +17,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.outgoing import training_in
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.mandate_guard import GuardedWork, MandateGuard
+from fedjob_client._secure.group_training import check_own_training
 from fedjob_client._secure.handshake import Handshake
 from fedjob_client._secure.masked_reply import MaskedReply
 from fedjob_client._secure.masked_upload import MaskedUpload
@@ -80,6 +81,8 @@ class Steps:
         guests = (posted.guests or {}) if self.config.takes_guests else {}
         self.check(posted.job_uid, (index for index in posted.clients if index not in guests))
         self._check_masks(posted)
+        if self.handshake is not None:
+            check_own_training(self.handshake.job.config, posted)
         if self.guard is not None:
             self.guard.check_task(posted)
         if _is_statistic(posted):

@@ -19,6 +19,7 @@ from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import UPDATE_FILE, state_name
 from fedjob_client._policy.policy import SecureRule, SitePolicy
 from fedjob_client._secure.folder import KEY_FILE, PartyFolder, kept_secret
+from fedjob_client._secure.group_training import common_part
 from fedjob_client._secure.party import Party
 from fedjob_client._tasks.turns import Turns
 from fedjob_client.errors import RefusedError, SettingsError
@@ -29,6 +30,7 @@ from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE
 from fedjob_protocol._privacy.identities import IdentityKey
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.csv_columns import hashed
 from fedjob_protocol.config import ClientConfig
 
@@ -58,7 +60,12 @@ class SecureJob:
         config = self.config
         algorithm = config.algorithm or config.newton  # Newton's method has a field of its own
         job = (config.job_uid, config.seed, config.model, algorithm, config.privacy)
-        return digest_of("context", *job, purpose, number, *task)
+        groups = config.group_training or ()  # none if all train alike, so that earlier releases get the same digest
+        return digest_of("context", *job, *groups, purpose, number, *task)
+
+    def common(self, task: StepTask) -> StepTask:
+        """Return the part of a task that is the same at all parties, for `context`."""
+        return common_part(self.config, task)
 
     def seed(self, number: int, client: int) -> int:
         """Return the seed of a client's training; for a site with a rule, that of its place in the rule's list.

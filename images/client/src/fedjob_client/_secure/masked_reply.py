@@ -80,7 +80,7 @@ class MaskedReply(Replies):
             return next(iter(self.failures.values()))
         contributions = dict(sorted(self._contributions.items()))
         schemas = {client: contribution.get(SCHEMA) for client, contribution in contributions.items()}
-        state = replace(self.task.inquiry, schemas=schemas)
+        state = replace(self._handshake.job.common(self.task).inquiry, schemas=schemas)
         try:
             agreed_values = statistic.agreed(state)  # it raises if the clients' sums cannot be added
             context = self._handshake.job.context(self.task.purpose, self.task.round, *agreed_values)

@@ -52,7 +52,8 @@ class MaskedUpload(ToAggregator):
         super().__init__(task, transfer, recorder, about)
         self._handshake = handshake
         self._job = handshake.job
-        self._context = self._job.context(task.purpose, task.round, task.base, task.config, task.agreed_rule)
+        config = self._job.common(task).config
+        self._context = self._job.context(task.purpose, task.round, task.base, config, task.agreed_rule)
         self._input: Input | None = None
         self._sum: UpdateSum | None = None
         """The running sum while updates arrive. It continues `_input`, and replaces it when it is read."""

@@ -58,7 +58,7 @@ class QueryMasks:
         self._task = task
         self._key = X25519PrivateKey.generate()
         ready = Ready(
-            context=job.context(PURPOSE, task.round, task.base, task.config),
+            context=job.context(PURPOSE, task.round, task.base, job.common(task).config),
             terms=job.terms(task.columns),
             attempt=task.masked_attempt,
             party=job.config.index,

@@ -52,7 +52,7 @@ class Round(int):
 
     @property
     def config(self) -> "TrainConfig":
-        """The manifest's ``training``, with the round's learning rate; the defaults if the script runs alone."""
+        """The ``training`` of the client's group, with the round's learning rate; the defaults without a job."""
         if self._config is None:
             from fedjob_client.trainer import TrainConfig  # noqa: PLC0415 - slow, and most scripts need none
 

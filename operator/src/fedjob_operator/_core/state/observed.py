@@ -277,7 +277,8 @@ class Exchange:
     def of(cls, task: StepTask) -> Self:
         """Return the exchange that a request belongs to."""
         is_secure_sum = bool(task.masked_attempt)
-        question = None if is_secure_sum else digest_of("question", task.base, task.question)
+        asked = None if task.purpose is Purpose.EVALUATION else task.question  # each group has its own batch size
+        question = None if is_secure_sum else digest_of("question", task.base, asked)
         return cls(purpose=task.purpose, round=task.round, question=question)
 
 

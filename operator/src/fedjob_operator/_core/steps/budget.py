@@ -8,12 +8,14 @@ budget of clients, and a site refuses a training that would exceed the budget of
 """
 
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, JobWarning, PrivacyStatus
-from fedjob_operator._core.state.clients import client_title
+from fedjob_operator._core.state.clients import client_title, groups_of
 from fedjob_operator._core.state.conditions import failed, finish
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.steps.divergence import last_non_finite_loss
@@ -123,14 +125,21 @@ def is_evaluated_as_last(context: Context, current: CurrentRound) -> bool:
         return False
     trainings = {(1.0, 1)}  # the sampling rate and the number of noisy steps in one round
     if settings.unit is PrivacyUnit.RECORD:
-        infos = (announced(context, index) for index in current.selected)
-        sizes = {info.examples for info in infos if info and info.examples}
-        # Clients with few records spend fastest. Only they are checked, since this runs in every pass.
-        smallest = sorted(sizes)[:8]
-        trainings = {record_steps(size, spec.training.batch_size, spec.training.epochs) for size in smallest}
+        trainings = _costliest_trainings(context, current.selected)
     epsilon = context.status.privacy.epsilon if context.status.privacy else 0.0
     tolerance = 1 - 1e-9  # for rounding errors
     return any(epsilon >= _epsilon_before_last(settings, rate, steps) * tolerance for rate, steps in trainings)
+
+
+def _costliest_trainings(context: Context, selected: Sequence[int]) -> set[tuple[float, int]]:
+    """Return the sampling rate and the noisy steps in one round, of the clients that may spend fastest."""
+    sizes = defaultdict[tuple[int, int], set[int]](set)
+    for entry, group in groups_of(context.job):
+        training = training_of(context.spec, group)
+        infos = (announced(context, index) for index in selected if entry.first <= index < entry.first + entry.count)
+        sizes[training.batch_size, training.epochs].update(info.examples for info in infos if info and info.examples)
+    # With equal settings, clients with few records spend fastest. Only they are checked, since this runs in every pass.
+    return {record_steps(size, *settings) for settings, alike in sizes.items() for size in sorted(alike)[:8]}
 
 
 def _epsilon_before_last(settings: Differential, rate: float, steps: int) -> float:

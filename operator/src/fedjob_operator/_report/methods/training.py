@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.resolve import scripts_of
+from fedjob_operator._api.types import dump
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, model_title
 from fedjob_operator._report.methods.regression import assumptions
@@ -29,6 +30,8 @@ def training(results: JobResults) -> Iterator[str]:
         yield _fitted(results, fit)
     if scripts := sorted({command.script for command in scripts_of(results.job.spec).values()}):
         yield f"Local training used {' and '.join(f'the script {name}' for name in scripts)}."
+    if own := _group_values(results):
+        yield f"Groups of clients had their own settings for the training in a round: {', '.join(own)}."
     if results.job.spec.model.init_from:
         yield "Training started from an earlier model."
     yield from assumptions(results)
@@ -47,6 +50,13 @@ def _algorithm(results: JobResults) -> str:
     strategy = results.job.spec.strategy
     settings = ", ".join(f"{name} {value}" for name, value in strategy.parameters.items())
     return f"{strategy.name} ({settings})" if settings else strategy.name
+
+
+def _group_values(results: JobResults) -> list[str]:
+    """Return a phrase such as "fast (localSteps 40)" for each group with its own training."""
+    own = {group.name: dump(group.training) for group in results.job.spec.client_groups if group.training}
+    texts = {name: ", ".join(f"{field} {value}" for field, value in fields.items()) for name, fields in own.items()}
+    return [f"{name} ({text})" for name, text in texts.items() if text]
 
 
 def _trained(results: JobResults) -> str:

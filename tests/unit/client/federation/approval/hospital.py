@@ -62,6 +62,7 @@ OTHER_VALUES = {
     "baseline": {},
     "training": {"batchSize": 2},
     **dict.fromkeys(["torchrun_processes", "clients", "startup_seconds"], 2),
+    "group_training": [{"first": 0, "count": 3, "epochs": 2, "batchSize": 2}],
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",
     "project": "heart-risk",

@@ -50,7 +50,7 @@ def subject_of(analysis: JobScope) -> str:
 
     The keys with which a job has started stay valid only for this *subject*, so a hub cannot reuse them for another.
     """
-    config = analysis.config.model_copy(update={"epochs": None, "local_steps": None, "training": None})
+    config = analysis.config.model_copy(update=dict.fromkeys(("epochs", "local_steps", "training", "group_training")))
     return digest_of("subject", config, analysis.sites, analysis.code)
 
 

@@ -21,6 +21,7 @@ from fedjob_client._policy.terms import site_terms
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._policy.terms import SiteTerms
 from fedjob_protocol._policy.workload import policy_of
+from fedjob_protocol._privacy.group_training import amount_of, amount_text
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import is_script
@@ -99,6 +100,9 @@ def _training(analysis: JobScope) -> Iterator[str]:
     if is_script(config.trainer):
         yield from _script(config)
     yield f"{length}, in batches of {training.batch_size}, with {training.optimizer.name} and a learning rate of {rate}"
+    for amount in config.group_training or ():
+        if amount_of(amount) != amount_of(training):
+            yield f"Clients in the same totals that train for {amount_text(amount)}: {amount.count}"
 
     further = {
         "optimizer": training.optimizer.parameters,

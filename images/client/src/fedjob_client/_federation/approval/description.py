@@ -24,6 +24,7 @@ from fedjob_protocol._registry.builtin import STRATEGIES
 _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own statistics.",
     Allowance.UNEQUAL_WEIGHTS: "Sites may have different weights. A total can then show small values of this site.",
+    Allowance.UNEQUAL_TRAINING: "Clients may train differently. Two totals can then differ only in this site's update.",
 }
 """The warning for each exception to secure aggregation that a policy may list in ``allow``."""
 

@@ -18,7 +18,14 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.keys import KeyList
-from fedjob_protocol._policy.sum_rules import SUM_RULE, leak_objections, roster_leak, state_objections, weight_leak
+from fedjob_protocol._policy.sum_rules import (
+    SUM_RULE,
+    leak_objections,
+    roster_leak,
+    state_objections,
+    training_leak,
+    weight_leak,
+)
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES, secure_aggregation
 
 _UNCONFIRMED: Final = (
@@ -112,7 +119,7 @@ def _of_project(analysis: JobScope, required: Required, trust: KeyTrust, keys: K
     if not MIN_PARTIES <= len(analysis.sites) <= MAX_PARTIES:
         raise _refused(f"it needs {MIN_PARTIES} to {MAX_PARTIES} sites; remove spec.privacy.secureAggregation")
     demand = required.secure_aggregation or required.federation_rule
-    leaks = weight_leak(analysis.config, analysis.weighting)
+    leaks = weight_leak(analysis.config, analysis.weighting) | training_leak(analysis.config)
     refuse(leak_objections(leaks, demand.allow if demand else None))
     if keys is None:
         return Protection(awaited=_UNCONFIRMED)
@@ -138,6 +145,7 @@ def _checked_allowances(
     may_skip_sites = analysis.is_sampled or analysis.min_sites < len(analysis.sites)
     # By the name of each allowance that the job needs: how it could leak a site's sums.
     leaks = roster_leak(left_out, may_skip_sites=may_skip_sites) | weight_leak(analysis.config, analysis.weighting)
+    leaks |= training_leak(analysis.config)
     refuse(leak_objections(leaks, allowed))
     if allowed is None:
         return tuple(map(Allowance, leaks))
