@@ -6,6 +6,7 @@ from typing import Final
 from fedjob._cli.output import answer
 from fedjob._cluster.client import Cluster
 from fedjob._results.description import describe_source, facts, read_timeline
+from fedjob._results.pacing import read_proposal
 from fedjob._results.source import source_of
 from fedjob_operator._api.types import Phase
 from fedjob_operator._report.privacy import privacy_document
@@ -27,9 +28,12 @@ def describe(target: str, cluster: Cluster | None) -> None:
     progress = {"progress": current.progress} if current and current.progress else {}
     utilization = {"utilization": job.status.utilization} if job.status.utilization else {}
     lines = [f"{name + ':':<10}{value}" for name, value in facts(job, description) if value]
+    proposal = read_proposal(source, job)
+    proposed = {"proposal": asdict(proposal)} if proposal else {}
+    lines += ["", *proposal.lines()] if proposal else []
     lines.append("\ntimeline (UTC)")
     for moment in moments[-MAX_SHOWN:]:
         prefix = "warning: " if moment.is_warning else ""
         lines.append(f"{moment.at:%m-%d %H:%M:%S}  {prefix}{moment.text}")
-    parts = {**privacy, **federation, **progress, **utilization}
+    parts = {**privacy, **federation, **progress, **utilization, **proposed}
     answer({"job": job.metadata.name, **asdict(description), **parts, "timeline": rows}, *lines)
