@@ -59,6 +59,7 @@ nav:
   - training/fine-tuning.md
   - training/personal-models.md
   - training/strategies.md
+  - training/unequal-clients.md
   - training/simulation.md
   - training/flower.md
   - training/python.md
