@@ -1054,6 +1054,10 @@ spec:
                     message: must be 1, since each client runs the script in a process of its own; remove it
                     reason: FieldValueInvalid
                     fieldPath: .clientsPerPod
+                  - rule: '!has(self.training) || !has(self.training.localSteps) || !has(self.training.epochs)'
+                    message: takes the place of epochs; remove one of them
+                    reason: FieldValueInvalid
+                    fieldPath: .training.localSteps
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - name
