@@ -65,7 +65,7 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
         return [("busy", share)]
     longest = use.waits[0]
     words, remedy = _CAUSES.get(longest.cause, (longest.cause, ""))  # a newer operator may know more causes
-    advice = "" if use.busy >= BUSY_ENOUGH else _special_remedy(job, longest.cause) or remedy
+    advice = "" if round(use.busy, 2) >= BUSY_ENOUGH else _special_remedy(job, longest.cause) or remedy
     return [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
 
 

@@ -233,7 +233,8 @@ def _gap(context: Context, record: RoundRecord, previous_commit: datetime, suspe
     """Return one pod's times from the previous commit to the opening, except while the job had no pods."""
     status = context.status
     restarted_at = None if context.platform.has_containers else context.seen.began_at  # a local run ends its processes
-    began_at = max(filter(None, (previous_commit, status.released_at, status.start_time, restarted_at)))
+    continued_at = status.giving_way.continued_at if status.giving_way else None
+    began_at = max(filter(None, (previous_commit, status.start_time, status.released_at, continued_at, restarted_at)))
     seconds = max((record.started_at - began_at).total_seconds(), 0.0)
     if began_at == previous_commit:
         missing = min(_awaited_pods(context, record, previous_commit), seconds)

@@ -7,6 +7,7 @@ import pytest
 from fedjob._results.utilization import utilization_lines
 from fedjob_aggregator._rounds.abridging import abridged_contributors
 from fedjob_operator._adapters.metrics import OperatorMetrics
+from fedjob_operator._api.giving_way import GivingWay
 from fedjob_operator._api.guests import Guests
 from fedjob_operator._api.status import KeptVolume, RecentRound
 from fedjob_operator._api.utilization import Utilization
@@ -154,6 +155,11 @@ def test_a_suspension_counts_only_with_the_attempt_that_it_ends_and_the_new_star
     assert after(resumed, committed).status.utilization.suspended_seconds == 1000
     during_evaluation = after(resumed, timed(EQUAL)).status.utilization
     assert (during_evaluation.busy, during_evaluation.suspended_seconds) == (1, 0)
+
+
+def test_the_time_in_which_another_job_had_the_gpus_does_not_count():
+    continued = a_job().with_status(giving_way=GivingWay(continued_at=at(1098)))
+    assert seconds(continued, timed(EQUAL, opened=1100, attempt=2)) == {"Training": 30, "MissingPods": 6}
 
 
 def test_only_a_cluster_keeps_its_pods_while_nothing_runs_the_job():
