@@ -13,10 +13,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from bench.busy.few_gpus import standstill
 from bench.busy.runs import Busy, group, measure, running
 from bench.harness.machine import Others, require_linux
 
 SPEEDS: Final = (1, 2, 4, 8)
+RECOVERY_SECONDS: Final = 60.0
 NAMING_SECONDS: Final = 120.0
 LEGEND: Final = """All trainers sleep instead of training.
 "busy" is the share of the pods' time in training by the trainers' own logs, from the first training to the last.
@@ -34,6 +36,22 @@ class Result:
     is_met: bool
     note: str
     """The setting, and the remedy."""
+
+
+def gpus() -> Result:
+    """Let two jobs block each other."""
+    without, remedied = standstill(gives_way=False), standstill(gives_way=True)
+    return Result(
+        situation="two jobs want three of four GPUs, and one loses a pod",
+        without=f"both stand still for {without:.0f} s",
+        remedied=f"one trains again after {remedied:.0f} s",
+        target=f"within {RECOVERY_SECONDS:.0f} s",
+        is_met=remedied <= RECOVERY_SECONDS,
+        note=(
+            "No real cluster: the real operator on a simulated one, with a virtual clock. Pods start within 3 s. "
+            "By default jobs give way. Without: the benchmark switches that rule off."
+        ),
+    )
 
 
 def evaluator() -> Result:
@@ -104,7 +122,7 @@ def _freeze(on_silence: str) -> tuple[float, float | None]:
     """Return the seconds until the status names the frozen party, and until the round is committed without it."""
     spec: dict[str, Any] = {
         "rounds": 3,
-        "minClients": 4,
+        "minClients": 3,
         "clientGroups": [group("all", 4)],
         "privacy": {"secureAggregation": {}},
         "roundPolicy": {"minReports": 3, "onSilence": on_silence},
@@ -130,6 +148,7 @@ def _freeze(on_silence: str) -> tuple[float, float | None]:
 
 
 ROWS: Final[dict[str, Callable[[], Result]]] = {
+    "gpus": gpus,
     "evaluator": evaluator,
     "speeds": speeds,
     "workers": workers,
