@@ -63,14 +63,21 @@ def _has_script(group: str) -> str:
     return f"(has({group}.trainer) && !{group}.trainer.contains(':'))"
 
 
-def _on_round(body: str) -> str:
+def _on_round(body: str, clients: str = _CLIENTS) -> str:
     """Return a rule on ``n`` clients of which ``w`` close a round. It passes if either number is invalid."""
     guard = f"!({_COUNTED}) || (has({_WANTED}) && !{_is_count(_WANTED)})"
     wanted = f"has({_WANTED}) ? {_count_of(_WANTED, 'n')} : n"
-    return f"{guard} || {let('n', _CLIENTS, let('w', wanted, body))}"
+    return f"{guard} || {let('n', clients, let('w', wanted, body))}"
 
 
 _FITS: Final = f"w > n || w + {_count_of(_EXTRA, 'w')} <= n"
+_HAS_PROJECT: Final = "self.clientGroups.exists(g, has(g.external) && has(g.external.project))"
+_CAN_SPARE: Final = _on_round(
+    "self.roundPolicy.?minReports.orValue(w) < n && (has(self.minClients) ? self.minClients < n : "
+    "w < n || !self.clientGroups.exists(g, has(g.external) && has(g.external.federation)))",
+    _CAPACITY,
+)
+"""True if a round could do without one client."""
 _SKEWED: Final = "self.scheme in ['Dirichlet', 'QuantitySkew']"
 
 _PARTITION: Final = (
@@ -410,6 +417,14 @@ _SPEC: Final = (
         rule=f"!has(self.roundPolicy.minReports) || {_on_round('self.roundPolicy.minReports <= w')}",
         message="is more than clientsPerRound",
         field=".roundPolicy.minReports",
+    ),
+    Validation(
+        rule=f"self.roundPolicy.?onSilence.orValue('') != 'LeaveOut' || (!{_HAS_PROJECT} && ({_CAN_SPARE}))",
+        message=(
+            "is LeaveOut, but the job needs all its clients; set roundPolicy.minReports and minClients to fewer, "
+            "which a project does not allow"
+        ),
+        field=".roundPolicy.onSilence",
     ),
     Validation(
         rule=f"!has(self.minClients) || !({_COUNTED}) || self.minClients <= {_CLIENTS}",

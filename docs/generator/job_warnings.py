@@ -116,6 +116,10 @@ WARNINGS: Final = {
             "A round lacks a site of the federation. To wait for more sites, raise `minClients` and "
             "`roundPolicy.minReports`."
         ),
+        "ClientLeftOut": (
+            "A round has gone on without a [frozen client](../concepts/reliability.md#frozen-clients), as "
+            "`roundPolicy.onSilence: LeaveOut` allows."
+        ),
         "RarelyCounted": (
             "Clients are selected, but their updates [hardly ever count](../operate/monitoring.md#clients-that-never-"
             "count). The warning is withdrawn if they catch up."

@@ -92,6 +92,8 @@ class Observations:
         if not running.issuperset(self._seen.infos):
             self.update(infos={key: info for key, info in self._seen.infos.items() if key in running})
             self.update(rechecked=self._seen.rechecked & running)
+            self.update(directed={key: told for key, told in self._seen.directed.items() if key in running})
+            self.update(roll={key: asked for key, asked in self._seen.roll.items() if key in running})
         if not running.issuperset(self._seen.logs):
             self.update(logs={key: log for key, log in self._seen.logs.items() if key in running})
         self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
@@ -131,6 +133,11 @@ class Observations:
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
+                self.update(pulses={(pulse.client, pulse.run): pulse for pulse in answer.pulses or ()})
+            case actions.DirectPulse(), _:
+                self.update(directed={**self._seen.directed, action.pod.incarnation: action.occasion})
+            case actions.CallRoll(), _:
+                self.update(roll={**self._seen.roll, action.pod.incarnation: (action.sum, action.at)})
             case actions.CountExamples(), Counts():
                 self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
             case actions.AskClients(), StepView():

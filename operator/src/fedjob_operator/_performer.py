@@ -176,6 +176,8 @@ class Performer:
                 return not (self._is_running(actions.AskParty) or self._is_watching(RoundState.MASKING))
             case actions.AskParty(task=RevealTask()), PartyView(reason=None, seed=str()):
                 return not self._is_running(actions.AskParty)
+            case actions.CallRoll(), _:
+                return not self._is_running(actions.CallRoll)
             case actions.SendSeeds(), RoundView(state=RoundState.COMMITTING, storage=None):
                 return not (self._is_running(actions.SendSeeds) or self._is_watching(RoundState.UNMASKING))
             case _:

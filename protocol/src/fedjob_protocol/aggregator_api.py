@@ -106,6 +106,16 @@ class KnownMember(Answer):
     """Digest of the token with which it has registered."""
 
 
+class PulseView(Answer):
+    """A run of a client whose sign of life this aggregator has heard."""
+
+    client: ClientIndex
+    run: Name
+    """A member's boot id, or the name that the operator has given a pod."""
+    silent_since: datetime | None = Field(default=None, exclude_if=is_absent)
+    """Time of its last pulse, once that is too long ago."""
+
+
 class ReplacedClients(Answer):
     """Answer of ``GET`` and ``POST /v1/clients``."""
 
@@ -113,6 +123,8 @@ class ReplacedClients(Answer):
     """The clients that have replacements, in the order of their indices."""
     members: tuple[Member, ...] = ()
     """The members, in the order of their indices."""
+    pulses: tuple[PulseView, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The pods and members that send a sign of life, or have stopped doing so."""
 
 
 class ReplicaRole(StrEnum):

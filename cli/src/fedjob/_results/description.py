@@ -391,6 +391,8 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
     left = "" if described.seconds_left is None else f", about {timedelta(seconds=round(described.seconds_left))} left"
     lost = f"; lost: {client_list(job, status.clients.lost_indices)}" if status.clients.lost_indices else ""
+    if silent := [entry.client for entry in status.clients.silent or ()]:
+        lost += f"; silent: {client_list(job, silent)}"
     better = f"; the best is from {other}" if (other := best_round(job)) else ""
     state = described.state
     if described.reason not in {None, state}:

@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import ClientProgress, FederatedJobStatus, RecentRound, training_end
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_title, member_name, own_name
+from fedjob_operator._core.state.clients import client_title, member_name, own_name, pod_title
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._core.state.inventory import NOT_LISTED, ORDINARY
 from fedjob_operator._report.privacy import epsilon_text
@@ -73,6 +73,7 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
         lines += _resume_notes(status)
     newly_lost = set(status.clients.lost_indices) - set(before.clients.lost_indices)
     lines += _lost(job, sorted(newly_lost))
+    lines += _silences(job, before)
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
         for row in committed_rows(job, before)
@@ -130,6 +131,16 @@ def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
     if len(clients) <= MAX_LOST_LINES:
         return [*lines, *(f"{client_title(job, index)} is lost" for index in clients)]
     return [*lines, f"{len(clients)} clients are lost: {index_ranges(clients)}"]
+
+
+def _silences(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
+    """Return a line for each client that has fallen silent, is treated differently now, or is silent no more."""
+    earlier = {entry.client: entry.message for entry in before.clients.silent or ()}
+    silent = {entry.client: entry.message for entry in job.status.clients.silent or ()}
+    lines = [f"warning: {message}" for client, message in silent.items() if message and message != earlier.get(client)]
+    if job.status.phase in (Phase.RUNNING, Phase.WAITING_FOR_CLIENTS):
+        lines += [f"{pod_title(job, client)} is no longer silent" for client in earlier if client not in silent]
+    return lines
 
 
 def client_list(job: FederatedJob, indices: Sequence[int]) -> str:

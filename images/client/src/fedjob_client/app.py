@@ -20,6 +20,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.lab import Lab
 from fedjob_client._program.probe_routes import probe_router
+from fedjob_client._program.pulse import Pulse
 from fedjob_client._program.registration import Membership
 from fedjob_client._program.routes import job_router
 from fedjob_client._program.service import Service
@@ -49,6 +50,8 @@ def create_app(
     settings: Settings | None = None,
     loaded: Loaded | LoadedHost | None = None,
     recorder: MetricsRecorder | None = None,
+    *,
+    pulse: Pulse | None = None,
 ) -> Application:
     """Create the HTTP application of a host or a client, which may have no job.
 
@@ -65,6 +68,9 @@ def create_app(
             if service.guard is not None:  # a site's agent has started this member
                 stack.callback(service.guard.close)
             stack.push_async_callback(service.close)
+            if pulse is not None:
+                service.pulse = pulse
+                stack.callback(pulse.close)
             if is_member:
                 member = await stack.enter_async_context(background(Membership(service, api).run(), "membership"))
                 member.add_done_callback(_exit_if_failed)
@@ -112,7 +118,7 @@ def serve(
     settings: Settings, loaded: Loaded | LoadedHost | None, listening: socket.socket | None, recorder: MetricsRecorder
 ) -> bool:
     """Serve until SIGTERM or SIGINT; return whether the server started at all. A member needs no socket."""
-    app = create_app(settings, loaded, recorder)
+    app = create_app(settings, loaded, recorder, pulse=Pulse(settings))
     tls = settings.serving_context()
     config = server_config(app, tls=tls)
 

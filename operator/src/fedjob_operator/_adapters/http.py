@@ -37,6 +37,7 @@ from fedjob_protocol._messages.party_api import (
     RevealTask,
     RosterTask,
 )
+from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._privacy.credentials import credential
 from fedjob_protocol._privacy.tls import verified
 from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN, is_script
@@ -208,8 +209,10 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
         case actions.RecordEvaluation():
             path = routes.EVALUATION_PATH.format(round_number=action.round)
             return _HttpCall("PUT", path, RoundView, action.evaluation)
-        case actions.FetchInfo():
+        case actions.FetchInfo() | actions.CallRoll():
             return _HttpCall("GET", routes.INFO_PATH, ClientInfo)
+        case actions.DirectPulse():
+            return _HttpCall("PUT", routes.PULSE_PATH, PulseTarget, action.target)
         case actions.ConfigureClient():
             return _HttpCall("PUT", routes.JOB_PATH, ClientInfo, action.config, wait=LOAD_SECONDS)
         case actions.Dismiss():

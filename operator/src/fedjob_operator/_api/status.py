@@ -209,7 +209,7 @@ class JobWarning(Answer):
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     TextsTruncated, VolumeTooSmall, MemoryTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
     TrainedOutsideModel, OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept,
-    SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused, RarelyCounted,
+    SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused, RarelyCounted, ClientLeftOut,
     UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
     round: RoundNumber
     """The first round in which the warning applied."""

@@ -69,6 +69,7 @@ from fedjob_operator._core.scheduling.leadership import appointments, lead
 from fedjob_operator._core.scheduling.pods import listening, plan_pods, replace_uncallable
 from fedjob_operator._core.scheduling.readiness import observe, observe_aggregators
 from fedjob_operator._core.scheduling.replacements import with_replacements
+from fedjob_operator._core.scheduling.silence import follow_pulses
 from fedjob_operator._core.scheduling.startup import (
     await_origin,
     resume,
@@ -90,6 +91,7 @@ from fedjob_operator._core.state.conditions import (
 from fedjob_operator._core.state.context import LOCAL, Context, Platform, Step
 from fedjob_operator._core.state.observed import Observed, PodPhase, PodView, after
 from fedjob_operator._core.state.sites import num_gone
+from fedjob_operator._core.steps.absence import heed_absence
 from fedjob_operator._core.steps.budget import with_committed_epsilon
 from fedjob_operator._core.steps.csv_columns import compare_columns
 from fedjob_operator._core.steps.divergence import diverges, last_non_finite_loss
@@ -281,7 +283,7 @@ def _train(context: Context) -> Step:
     actions = (*context.pods.actions, *step.actions, *device_rechecks(context))
     step = replace(step, status=status, actions=actions)
     step = with_tallies(context, step)
-    step = contending(context, listening(context, step))
+    step = contending(context, listening(context, follow_pulses(context, step)))
     return step.waking(context.pods.wake_at).waking(active_until(context, status))
 
 
@@ -337,7 +339,7 @@ def _advance(context: Context) -> Step:
     if status.volume and status.start_time is None:
         can_start, waits_until = may_start(context)
         return begin_continuation(context, can_start, waits_until)
-    waiting = await_gpus(context) or await_sites(context)
+    waiting = await_gpus(context) or await_sites(context) or heed_absence(context)
     step = waiting or Step(status=status)
     if status.current_round is not None and not waiting:
         step = drive(context, status.current_round, state)

@@ -32,6 +32,7 @@ from fedjob_operator._validation.parameters import parameter_problems
 from fedjob_operator._validation.privacy import privacy_contradictions
 from fedjob_operator._validation.results import results_contradictions
 from fedjob_operator._validation.scripts import script_contradictions
+from fedjob_operator._validation.silence import silence_contradictions
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -48,6 +49,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_data_problems(spec),
         *_strategy_problems(spec),
         *_client_count_problems(spec),
+        *silence_contradictions(spec),
         *_group_problems(spec),
         *group_training_contradictions(spec),
         *script_contradictions(spec),

@@ -387,6 +387,14 @@ class Reason(StrEnum):
             "stop and resume the job. An external client takes part again when it returns."
         ),
     )
+    CLIENT_SILENT = (
+        "ClientSilent",
+        "A client has given no sign of life for 60 s: its process is stopped or frozen, or its network is cut.",
+        (
+            "Check its node or its site, or delete its pod. With `roundPolicy.onSilence: LeaveOut` the job goes on "
+            "without it, until it speaks again."
+        ),
+    )
     LATE_JOINER = (
         "LateJoiner",
         "A client was not ready at the start of a job that refuses late joiners.",

@@ -16,6 +16,7 @@ from pydantic import Field
 
 from fedjob_protocol._numerics.sums import NamedSums
 from fedjob_protocol._privacy.secure_api import Identity
+from fedjob_protocol._privacy.settings import MAX_PARTIES
 from fedjob_protocol._records.local_baseline import Baseline
 from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol._tables.csv_columns import CsvColumns, Names
@@ -222,6 +223,15 @@ class EvaluationView(Answer):
     """With ``training.localBaseline``: the comparison with the model that the client has trained alone."""
 
 
+class NeededPeers(Answer):
+    """The parties without which a site's policy refuses a secure sum."""
+
+    identities: tuple[Identity, ...] = Field(max_length=MAX_PARTIES)
+    """The public keys that the policy lists."""
+    least: int
+    """The fewest of them that a sum must have."""
+
+
 class ClientInfo(Answer):
     """Answer of ``GET /v1/info``."""
 
@@ -252,6 +262,10 @@ class ClientInfo(Answer):
     """The purposes that it takes at ``/v1/steps``. Without them, it has the routes of release 0.2.0."""
     takes_guests: bool = Field(default=False, exclude_if=is_absent)
     """True for a host that can train the clients of other hosts of its group."""
+    has_pulse: bool = Field(default=False, exclude_if=is_absent)
+    """True if it sends a sign of life that a busy trainer does not hold up. Such a client also tells `needed_peers`."""
+    needed_peers: NeededPeers | None = Field(default=None, exclude_if=is_absent)
+    """At a site whose policy requires secure aggregation."""
     is_fetching: bool = Field(default=False, exclude_if=is_absent)
     """In the answer to a dismissal: true while the final model is still arriving. Post the dismissal again."""
 

@@ -149,7 +149,8 @@ _JOINING: Final = OutputGroup[JobAtSite](
             name="`join`",
             content=(
                 "The client sends the number of training rows, whether they are a table, whether it has a CPU or "
-                "a GPU, and under secure aggregation your public key."
+                "a GPU, and under secure aggregation your public key. With `require.secureAggregation`, it also sends "
+                "the public keys that you list, and how many of them a sum needs."
             ),
             limits="`minRows`",
             lines=_registration,
@@ -537,6 +538,10 @@ def _progress(facts: JobAtSite) -> Iterator[str]:
     yield f"in each round: {examples}the progress and time of the work{withheld}"
 
 
+def _pulse(_: JobAtSite) -> Iterator[str]:
+    yield "every 10 seconds: a sign that the client is running"
+
+
 def _mask_seed(facts: JobAtSite) -> Iterator[str]:
     secure = facts.privacy.secure_aggregation
     if secure is None:
@@ -544,6 +549,7 @@ def _mask_seed(facts: JobAtSite) -> Iterator[str]:
     yield f"updates, counts and sums only masked: the server reads the sum over at least {secure.min_parties} parties"
     rows = "" if facts.is_screened else "the number of rows in use, "
     yield f"for each such sum, unmasked: {rows}public keys, a signature, and the seed of one mask"
+    yield "if the policy lists the sites of a sum: their public keys, and how many of them it needs"
 
 
 def _fingerprints(facts: JobAtSite) -> Iterator[str]:
@@ -580,6 +586,16 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
             ),
             limits="`report.metrics`",
             lines=_progress,
+        ),
+        Output(
+            name="none: the pulse",
+            content=(
+                "Every 10 s, a small process beside the client sends a request without a body to the same server, "
+                "unless the client is stopped. By this [sign of life](../concepts/reliability.md#frozen-clients) the "
+                "job tells a frozen client from a busy one."
+            ),
+            limits="It has only the client's index and credentials. Like a poll, it is not in the audit log.",
+            lines=_pulse,
         ),
         Output(
             name="`reveal`",

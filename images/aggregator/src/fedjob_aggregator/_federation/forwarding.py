@@ -39,6 +39,7 @@ _ROUTES: Final = {
     "PUT": [
         routes.CLIENTS_PATH + r"(?:\?wait=[0-9.]{1,16})?",
         routes.ANSWER_PATH,
+        routes.CLIENT_PULSE_PATH,
         routes.UPDATE_PATH,
         routes.FAILURE_PATH,
         routes.PARTY_READY_PATH,

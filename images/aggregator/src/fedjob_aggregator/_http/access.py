@@ -47,6 +47,7 @@ RIGHTS: Final = MappingProxyType(
         ("POST", routes.CLIENTS_PATH): (),
         ("PUT", routes.CLIENTS_PATH): (_CLIENTS,),
         ("PUT", routes.ANSWER_PATH): (_CLIENTS,),
+        ("PUT", routes.CLIENT_PULSE_PATH): (_OWN_CLIENT,),
         ("GET", f"{routes.MEMBER_PATH}/{{path}}"): (),
         ("PUT", f"{routes.MEMBER_PATH}/{{path}}"): (),
         ("POST", f"{routes.MEMBER_PATH}/{{path}}"): (),

@@ -5,6 +5,7 @@ requests, and posts its answers on these routes. Its *boot id* identifies its pr
 OpenAPI document.
 """
 
+import re
 import secrets
 from http import HTTPStatus
 from typing import Final
@@ -16,9 +17,12 @@ from starlette.responses import JSONResponse, Response
 from fedjob_aggregator._http.v1 import CLIENT, client_of
 from fedjob_aggregator._service import Service
 from fedjob_aggregator._sessions import TrainingDesk
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import (
     ANSWER_PATH,
+    BOOT_HEADER,
     CLIENT_PATH,
+    CLIENT_PULSE_PATH,
     CLIENTS_PATH,
     MEMBER_PATH,
     PROTOCOL_HEADER,
@@ -54,6 +58,7 @@ from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
 MAX_REGISTRATION_BYTES: Final = 16 << 10
 MAX_ANSWER_BYTES: Final = 1 << 20
 MAX_GENERATION: Final = 1_000_000
+_RUN: Final = re.compile("[!-~]{1,253}")
 
 
 def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
@@ -117,7 +122,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 
 
 def clients_routes(service: Service) -> APIRouter:
-    """Return the routes by which the operator manages clients."""
+    """Return the routes by which the operator manages clients, and that of their pulses."""
     router = APIRouter(tags=["v1"])
     registrations = service.registrations
     generation = parameter("generation", "query", "Number of earlier replacements of this index; default 0.")
@@ -125,8 +130,19 @@ def clients_routes(service: Service) -> APIRouter:
 
     @router.get(CLIENTS_PATH, **described(ReplacedClients))
     async def list_clients(_request: Request) -> Response:
-        """Return the requests to replace clients, and the members."""
-        return answer(ReplacedClients(clients=service.store.manifest.replaced, members=registrations.members()))
+        """Return the requests to replace clients, the members, and whose pulse has stopped."""
+        replaced = service.store.manifest.replaced
+        pulses = registrations.pulses.report() or None
+        return answer(ReplacedClients(clients=replaced, members=registrations.members(), pulses=pulses))
+
+    @router.put(CLIENT_PULSE_PATH, **described(None, parameters=[CLIENT], status=204))
+    async def take_pulse(request: Request) -> Response:
+        """Accept a client's sign of life. The header `Fedjob-Boot-Id` names its run."""
+        run = request.headers.get(BOOT_HEADER, "")
+        if not _RUN.fullmatch(run):
+            raise Refusal(ErrorCode.BAD_REQUEST, f"{BOOT_HEADER} must have 1 to 253 printable characters")
+        registrations.hear_pulse(client_of(request), run)
+        return Response(status_code=204)
 
     @router.post(CLIENTS_PATH, **described(ReplacedClients, takes=ExternalGroups))
     async def allow_members(request: Request) -> Response:

@@ -29,6 +29,7 @@ from typing import Final
 from pydantic import TypeAdapter, ValidationError
 
 from fedjob_aggregator._members.groups import DEFAULT_MAX_CLIENTS, Group, same_secret
+from fedjob_aggregator._members.pulses import Pulses
 from fedjob_aggregator._members.relay import Relay
 from fedjob_aggregator._storage.disk import Disk
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -85,6 +86,8 @@ class Registration:
     """True after a restart until the client polls again. It keeps its index, but no session starts with it."""
     contested: float = -math.inf
     """Time at which another program with this identity was refused, in monotonic seconds."""
+    has_left: bool = False
+    """True if its last poll said that it stops."""
     mismatch: str | None = None
     """Both versions of the protocol, if it speaks another one."""
 
@@ -120,6 +123,7 @@ class Registrations:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.relay = Relay()
+        self.pulses = Pulses(wall_clock, clock)
         self._first_groups = tuple(replace(group, key=key) for group in groups)
         self._groups = self._first_groups
         self._max_clients = max_clients
@@ -402,6 +406,7 @@ class Registrations:
         """
         self.hear(poll.boot_id, is_leaving=poll.is_leaving)
         if poll.is_leaving:
+            self.pulses.forget(poll.boot_id)
             return ()
         try:
             requests = await self.relay.fetch(poll.boot_id, poll.received, seconds=seconds)
@@ -427,9 +432,23 @@ class Registrations:
             heard=now - LOST_SECONDS if is_leaving else now,
             since=self._wall_clock() if entry.is_lost(now) else entry.since,
             is_expected=False,
+            has_left=is_leaving,
         )
         self._put(entry)
         return entry
+
+    def hear_pulse(self, client: int, run: str) -> None:
+        """Record the pulse of a pod or a member. A member cannot poll while its trainer holds the interpreter.
+
+        Raises:
+            Refusal: ``not-found``: it has to register again.
+        """
+        entry = self._entry(run)
+        if entry is None or entry.index != client:
+            self.pulses.hear(client, run)
+        elif not entry.has_left and entry.mismatch is None:
+            self.hear(run)
+            self.pulses.hear(client, run, through_hub=any(group.external.has_hub for group in self._groups))
 
     def _hear_end(self, boot_id: str) -> None:
         """Record that a poll ended: a sign of life, unless the member has left meanwhile."""

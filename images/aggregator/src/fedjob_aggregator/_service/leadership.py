@@ -82,6 +82,7 @@ class Service(RoundService):
         if replica.has_led:  # appointed again, so its open round goes on
             return
         replica.has_led = True
+        self.registrations.pulses.clear()
         replica.begin_waiting()
         record = store.record
         newest = store.newest

@@ -27,8 +27,8 @@ from fedjob_client._program.service import Service
 from fedjob_client._tasks.machine import pause_seconds
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_protocol._codes.errors import ErrorCode, quote
-from fedjob_protocol._codes.routes import ANSWER_PATH, CLIENTS_PATH, REGISTER_PATH, TOKEN_HEADER
-from fedjob_protocol._federation.routes import PASS_VARIABLE
+from fedjob_protocol._codes.routes import ANSWER_PATH, CLIENT_PULSE_PATH, CLIENTS_PATH, REGISTER_PATH, TOKEN_HEADER
+from fedjob_protocol._federation.routes import PASS_VARIABLE, SITE_HEADER
 from fedjob_protocol._messages.registration import (
     LOST_SECONDS,
     MAX_REQUEST_CHARACTERS,
@@ -87,6 +87,7 @@ class Membership:
             _log.warning("there is no audit log, and after a restart the server sees a new client: set --state-dir")
         self._secret = secrets.token_hex(16) if state_dir is None else kept_secret(state_dir)
         self._index = service.settings.index
+        self._pulse_index: int | None = None
         self._answering: set[asyncio.Task[None]] = set()
         # The last logged state, to log each change once:
         self._problem: str | None = None
@@ -171,12 +172,23 @@ class Membership:
         self._transfer.token = registered.token
         self._index = registered.client
         self._transfer.piece_bytes = registered.piece_bytes
+        self._direct_pulse(registered.client)
         _log.info(
             "201: registered with the aggregator at %s as client %s; %d clients are registered there",
             self._transfer.server_url,
             registered.client,
             registered.registered,
         )
+
+    def _direct_pulse(self, index: int | None) -> None:
+        """Have the pulse sent to this member's servers. It keeps the member connected while no poll can be sent."""
+        self._pulse_index = index
+        if self._service.pulse is None or index is None:
+            return
+        path = CLIENT_PULSE_PATH.format(client=index)
+        urls = [server.rstrip("/") + path for server in self._service.settings.server_urls]
+        credentials = {TOKEN_HEADER: self._transfer.token, SITE_HEADER: self._transfer.site_pass}
+        self._service.pulse.direct(urls, self._service.boot_id, credentials)
 
     async def _serve(self) -> None:
         """Fetch requests, and answer each in a task of its own, until the server requires a new registration."""
@@ -200,6 +212,8 @@ class Membership:
                 _log.info("%s answers again", self._transfer.server_url)
             self._problem = None
             self._transfer.piece_bytes = answer.piece_bytes
+            if answer.client != self._pulse_index:  # a server renumbers its members between training sessions
+                self._direct_pulse(answer.client)
             received = tuple(request.id for request in taken)
             for request in taken:
                 task = asyncio.create_task(self._answer(request))

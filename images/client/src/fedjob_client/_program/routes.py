@@ -18,6 +18,7 @@ from fedjob_client._compat.step_routes import released_router
 from fedjob_client._program.backend import Placement, gpu_use, job_placement, lab_placement
 from fedjob_client._program.data_info import data_info
 from fedjob_client._program.service import Service
+from fedjob_client._secure.rosters import needed_peers
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._codes.reasons import Reason
@@ -36,6 +37,7 @@ from fedjob_protocol._messages.client_api import (
 )
 from fedjob_protocol._messages.host_api import CountRequest, Counts
 from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
 from fedjob_protocol._steps.api import StepTask, StepView
@@ -97,7 +99,7 @@ async def info(request: Request) -> Response:
 
 def _info_of(service: Service) -> ClientInfo:
     if service.host is not None:
-        return service.host.info
+        return service.host.info.model_copy(update={"has_pulse": service.pulse is not None})
     loaded = service.loaded
     index = service.settings.index or 0
     is_replacing_trainer = loaded is not None and loaded.current_trainer is None
@@ -123,11 +125,24 @@ def _info_of(service: Service) -> ClientInfo:
         backend=backend,
         identity=service.handshake.job.party.identity.public if service.handshake else None,
         steps=tuple(Purpose),
+        has_pulse=service.pulse is not None,
+        needed_peers=needed_peers(service.settings.site.require.secure_aggregation),
         device_problem=problem[:MAX_MESSAGE] if problem and tells_device_details else None,
         **gpu_fields,
         **data,
     )
     return service.last_info
+
+
+@job_router.put(routes.PULSE_PATH, **described(PulseTarget, takes=PulseTarget))
+async def direct_pulse(request: Request) -> Response:
+    """Tell a pod or a local process where to send its sign of life. A member sends it only to its own server."""
+    service = service_of(request)
+    target = await read_message(request, PulseTarget)
+    if service.pulse is None or service.is_outside or service.settings.config is None:
+        raise Refusal(ErrorCode.FORBIDDEN, "only a client that got its job at its start takes an address for its pulse")
+    service.pulse.direct([target.url], target.run, {routes.TOKEN_HEADER: service.settings.aggregator_token})
+    return answer(target)
 
 
 @job_router.put(routes.JOB_PATH, **described(ClientInfo, takes=ClientConfig))

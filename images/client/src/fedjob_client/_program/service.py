@@ -30,6 +30,7 @@ from fedjob_client._program.auditor import Auditor
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._program.mandate_guard import MandateGuard
+from fedjob_client._program.pulse import Pulse
 from fedjob_client._program.refusal_reporter import RefusalReporter
 from fedjob_client._program.steps import Steps
 from fedjob_client._secure.handshake import Handshake
@@ -88,6 +89,8 @@ class Service:
         self.settings = settings
         self.boot_id = uuid.uuid4().hex
         self.recorder = recorder
+        self.pulse: Pulse | None = None
+        """Sends the sign of life, if this client is a program of its own."""
         self._job_lock = asyncio.Lock()
         self.worker = Worker(hides_details=self._hides_errors)
         member_folder = settings.state_dir if self.is_outside else None

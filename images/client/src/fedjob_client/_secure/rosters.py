@@ -15,6 +15,7 @@ from itertools import pairwise
 from fedjob_client._policy.policy import Allowance, SecureRule
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._messages.client_api import NeededPeers
 from fedjob_protocol._privacy.identities import is_signed
 from fedjob_protocol._privacy.secure_api import Ready
 from fedjob_protocol._privacy.settings import MIN_PARTIES
@@ -80,6 +81,14 @@ def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: S
         if len(distinct_weights) > 1:
             raise _refused("the sites have different weights; set strategy.weighting: Uniform, or allow UnequalWeights")
     return sorted(present)
+
+
+def needed_peers(rule: SecureRule | None) -> NeededPeers | None:
+    """Return the parties that `check_rule` demands, so that a job can wait for them instead of being refused."""
+    if rule is None:
+        return None
+    least = MIN_PARTIES if Allowance.CHANGING_ROSTER in rule.allow else len(rule.parties)
+    return NeededPeers(identities=tuple(sorted(rule.parties.values())), least=least)
 
 
 def signed_code(reports: Iterable[TrainingReport]) -> tuple[str, ...]:

@@ -73,6 +73,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from script_warnings(job, record)
     yield from round_warnings(job, record)
     yield from status_rules_of(job.spec).round_warnings(job, record)
+    yield from _silence_warnings(job, record)
     yield from site_warnings(job, record)
     yield from state_warnings(job, record)
     yield from on_demand_warnings(job, record)
@@ -140,6 +141,18 @@ def _transfer_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple
             "type; remove it, unless you compare this job with one without secure aggregation"
         )
         yield "UpdatesNotSmaller", message
+
+
+def _silence_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Warn of the first round that has gone on without a silent client."""
+    absent = {failure.client for failure in record.failed if failure.reason == Reason.CLIENT_SILENT}
+    absent |= {entry.client for entry in job.status.clients.silent or () if entry.left_out}  # it may not be selected
+    if not absent or record.round == 0:
+        return
+    if lacking := sorted(absent - {contributor.client for contributor in record.contributors}):
+        cause = f"round {record.round} went on without {_client_names(job, lacking)}, which gave no sign of life"
+        effect = "the model differs from that of an undisturbed job, and later rounds may lack silent clients too"
+        yield "ClientLeftOut", f"{cause}; {effect}"
 
 
 def _notice_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:

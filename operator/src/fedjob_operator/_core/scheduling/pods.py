@@ -25,6 +25,7 @@ from fedjob_operator._api.status import training_end
 from fedjob_operator._api.types import LateJoiners
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.gpu_shortage import withdrawn_slots
+from fedjob_operator._core.scheduling.leaving_out import without_silent
 from fedjob_operator._core.scheduling.on_demand_pods import plan_on_demand
 from fedjob_operator._core.scheduling.quorum import quorum_loss
 from fedjob_operator._core.state.actions import (
@@ -109,7 +110,7 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     unready_members = [state for state in unready if state.is_external and seen.members is not None]
     absent_members = [state for state in unready_members if state.pod is None or state.pod.phase is PodPhase.EXITED]
     disconnected = client_states(state.slot for state in absent_members)  # their indices
-    return replace(
+    plan = replace(
         plan,
         actions=(*actions, *_late_dismissals(context)),
         wake_at=earliest(due, plan.wake_at),
@@ -126,6 +127,7 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
         disconnected=disconnected,
         joining=client_states(state.slot for state in unready_members) - disconnected,
     )
+    return without_silent(context, plan)
 
 
 @lru_cache(maxsize=8)
@@ -372,14 +374,15 @@ def _leader(job: FederatedJob, aggregators: Mapping[int, PodView]) -> PodView | 
 
 
 def listening(context: Context, step: Step) -> Step:
-    """Return the step that also asks the aggregator for its members and for requests to replace clients, if needed."""
+    """Return the step that also asks the aggregator for members, pulses and requests to replace clients, if needed."""
     aggregator = context.aggregator
     if aggregator is None or context.state is None or aggregator.url is None:
         return step
     # The view of a round includes the requested replacements, but not the members.
     has_view = any(isinstance(action, OpenRound | WatchRound) for action in step.actions)
     asks_for_replacements = not has_view and not context.pods.ready.issuperset(context.pods.wanted)
-    if not asks_for_replacements and not has_external(context.job):
+    has_pulses = bool(context.seen.directed or context.status.clients.silent)
+    if not asks_for_replacements and not has_pulses and not has_external(context.job):
         return step
     groups = external_groups(context.job)
     has_names = groups is not None and any(group.members for group in groups.groups)

@@ -9,7 +9,7 @@ from functools import lru_cache
 from hashlib import sha256
 from heapq import nsmallest
 
-from fedjob_operator._api.resolve import clients_per_round, over_select
+from fedjob_operator._api.resolve import clients_per_round, over_select, traits
 from fedjob_operator._core.state.context import Context
 from fedjob_protocol._numerics.seeds import SEED_BITS, init_seed, training_seed
 
@@ -54,7 +54,11 @@ def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ..
     """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
     spec = context.spec
     pods = context.pods
-    excluded = pods.lost | pods.disconnected | pods.joining
+    count = clients_per_round(spec) + over_select(spec)
+    excluded = pods.lost | pods.disconnected | pods.joining | pods.left_out
+    # If no other client can take its place, a silent one stays a participant, so the record says why it is missing.
+    if pods.left_out and round_number > 0 and count >= len(pods.wanted) and not traits(spec).has_queries:
+        excluded -= pods.left_out
     candidates = [index for index in pods.wanted if index not in excluded] if excluded else pods.wanted
     if round_number == 0:
         # Only clients with a pod can load an initial model from a volume or another job. So external clients, which
@@ -65,5 +69,4 @@ def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ..
     if direction := context.seen.direction:  # a Flower ServerApp chooses the participants
         current = context.status.current_round
         return current.selected if current and current.number == round_number else direction.participants
-    count = clients_per_round(spec) + over_select(spec)
     return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)

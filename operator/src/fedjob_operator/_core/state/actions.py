@@ -23,6 +23,7 @@ from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._messages.client_api import Dismissal
 from fedjob_protocol._messages.host_api import CountRequest
 from fedjob_protocol._messages.party_api import RevealTask, RosterTask
+from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._messages.registration import ExternalGroups
 from fedjob_protocol._privacy.credentials import pod_holder
 from fedjob_protocol._privacy.secure_api import Seeds, SumName
@@ -135,6 +136,25 @@ class FetchInfo(Call):
     KEY = "info/{0.pod.role}/{0.pod.index}/{0.pod.incarnation}"
     is_recheck: bool = False
     """True if only the device is of interest."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DirectPulse(Call):
+    """Tell a pod where to send its sign of life."""
+
+    KEY = "pulse/{0.pod.incarnation}/{0.occasion}"
+    target: PulseTarget
+    occasion: str
+    """Changes when the pod has to be told again: with the aggregator, and when its pulse has stopped."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CallRoll(Call):
+    """Ask a party of a secure sum whether it is still there, just before the seal."""
+
+    KEY = "roll/{0.pod.incarnation}"
+    sum: SumName
+    at: datetime
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -360,6 +380,8 @@ class ShareReport(_Keyed):
 HubCall = ListSites | Announce | ShareCode | ShareReport
 AnyCall = (
     FetchInfo
+    | DirectPulse
+    | CallRoll
     | ConfigureClient
     | Dismiss
     | ReadState

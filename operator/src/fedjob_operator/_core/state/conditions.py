@@ -142,9 +142,9 @@ def finish(
     kind = ConditionType.FAILED if failed else ConditionType.COMPLETE
     status = set_condition(status, kind, reason, message, now=now)
     status = set_condition(status, ConditionType.PROGRESSING, reason, message, holds=False, now=now)
-    return status.model_copy(
-        update={"completion_time": now, "current_round": None, "startup": None, "giving_way": None}
-    )
+    clients = status.clients.model_copy(update={"silent": None})
+    update = {"completion_time": now, "current_round": None, "startup": None, "giving_way": None, "clients": clients}
+    return status.model_copy(update=update)
 
 
 def is_finished(status: FederatedJobStatus) -> bool:
@@ -172,7 +172,7 @@ def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatu
     update = {
         "phase": phase,
         "reason": condition.reason if condition else None,
-        "message": _message(job, status, phase, condition) if condition else None,
+        "message": _with_silence(status, _message(job, status, phase, condition)) if condition else None,
         "summary": summary,
     }
     return status.model_copy(update=update)
@@ -242,6 +242,15 @@ def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condit
     return condition.message
 
 
+def _with_silence(status: FederatedJobStatus, message: str) -> str:
+    """Add the silent clients to a message. One that the job may be waiting for comes first."""
+    entries = sorted(status.clients.silent or (), key=lambda entry: entry.left_out)
+    if not entries or training_end(status) is not None:
+        return message
+    note = "; ".join(filter(None, [entries[0].message, len(entries) > 1 and f"{len(entries) - 1} more are silent"]))
+    return f"{message[: MAX_MESSAGE - len(note) - len('; ')]}; {note}"
+
+
 def _metric_text(job: FederatedJob, status: FederatedJobStatus) -> str:
     """Return the objective's metric, or the first one there is."""
     if not status.metrics:
@@ -286,10 +295,10 @@ def progressing(
 
 
 def num_available(context: Context) -> int:
-    """Return the number of ready clients. If clients get pods only when selected, all count that are not lost."""
+    """Return the number of clients that are ready or left out. With pods on demand, all count that are not lost."""
     if has_on_demand_pods(context.spec):
         return len(context.pods.wanted) - len(context.pods.lost)
-    return len(context.pods.ready)
+    return len(context.pods.ready) + len(context.pods.left_out)
 
 
 def refusing_members(context: Context) -> dict[int, Cause]:
@@ -304,8 +313,8 @@ def refusing_members(context: Context) -> dict[int, Cause]:
 
 
 def departed_members(context: Context) -> frozenset[int]:
-    """Return the members that have left, or came back and refuse the job."""
-    return context.pods.disconnected.union(refusing_members(context))
+    """Return the members that have left, or came back and refuse the job, and the silent clients that are left out."""
+    return context.pods.disconnected.union(refusing_members(context), context.pods.left_out)
 
 
 def quorum_remedy(job: FederatedJob, available: int) -> str:
@@ -342,7 +351,8 @@ def missing_clients(context: Context) -> str:
 
 def without_pods(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> FederatedJobStatus:
     """Return the status of a job whose pods are all released."""
-    status = with_counts(context, status, clients={"ready": 0, "lost": 0, "lost_indices": ()}, aggregator=None)
+    clients: dict[str, object] = {"ready": 0, "lost": 0, "lost_indices": (), "silent": None}
+    status = with_counts(context, status, clients, aggregator=None)
     for kind in (ConditionType.CLIENTS_READY, ConditionType.AGGREGATOR_READY):
         status = set_condition(status, kind, reason, message, holds=False, now=context.now)
     return status

@@ -63,6 +63,8 @@ class PodPlan:
     """Members that are known to be disconnected."""
     joining: frozenset[int] = frozenset()
     """Members that registered, but are not ready; they are not selected."""
+    left_out: frozenset[int] = frozenset()
+    """Silent clients that the job goes on without."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -24,9 +24,9 @@ from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, EvaluationView
 from fedjob_protocol._messages.host_api import BUSY_WITH, ClientCount
 from fedjob_protocol._messages.party_api import PartyView
-from fedjob_protocol._privacy.secure_api import Purpose, digest_of
+from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of
 from fedjob_protocol._steps.api import ClientAnswer, StepTask, StepView
-from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
+from fedjob_protocol.aggregator_api import AggregatorState, Member, PulseView, RoundLog, RoundView
 from fedjob_protocol.config import Termination
 
 END_OF_TIME: Final = datetime.max.replace(tzinfo=UTC)
@@ -360,6 +360,12 @@ class Observed:
     model_servers: ModelServersSeen | None = None
     members: Mapping[int, Member] | None = None
     """The members by index; ``None`` until the aggregator has listed them."""
+    pulses: Mapping[tuple[int, str], PulseView] = field(default_factory=dict)
+    """The signs of life that the aggregator has heard, by client and run."""
+    directed: Mapping[str, str] = field(default_factory=dict)
+    """The occasion of the last `DirectPulse` that each incarnation has answered."""
+    roll: Mapping[str, tuple[SumName, datetime]] = field(default_factory=dict)
+    """Sum and time of the last `CallRoll` that each incarnation has answered."""
     dismissed: frozenset[str] = frozenset()
     """Incarnations of clients that were notified that the job is over, or continues without them."""
     replaced: Mapping[int, int] = field(default_factory=dict)

@@ -33,6 +33,7 @@ from fedjob_operator._core.diagnostics.scripts import with_evaluation_warning
 from fedjob_operator._core.diagnostics.sizing import announced_size, full_volume_advice
 from fedjob_operator._core.diagnostics.transfers import given_up
 from fedjob_operator._core.scheduling.leadership import await_standbys
+from fedjob_operator._core.scheduling.leaving_out import SILENT
 from fedjob_operator._core.scheduling.replacements import with_overdue
 from fedjob_operator._core.scheduling.startup import await_model_url, keep_origin_served
 from fedjob_operator._core.state.actions import Action, ReportFailure, SendSeeds, WatchRound, task_key
@@ -251,6 +252,8 @@ def _why_absent(context: Context, index: int, wanted: Collection[int]) -> tuple[
     pods = context.pods
     if index not in wanted:
         return Reason.CLIENT_LOST, "the job was scaled down"
+    if index in pods.left_out:
+        return Reason.CLIENT_SILENT, SILENT.message
     has_departed = index in pods.joining and index in departed_members(context)
     if index in pods.disconnected or has_departed:
         return Reason.CLIENT_LOST, pods.not_ready[PodRole.CLIENT, index].message

@@ -7,7 +7,8 @@ removes. A party begins with a statement, `Ready`, which has its keys and the nu
 The decision calls `exchange` in each pass, for the updates of a round and for statistics. It takes one of three steps:
 
 1. Send each party the roster: the statements of all parties, with their keys. The party then masks its input.
-2. Write the seal into the status: a digest of the parties and their inputs.
+2. Write the seal into the status: a digest of the parties and their inputs. A job that may leave silent parties out
+   first calls the roll: it asks each once more whether it is there.
 3. Ask each party for its seed.
 
 The seal is in the status before any party is asked for its seed. From then on the sum may have been read, so every
@@ -22,7 +23,8 @@ from typing import Final
 
 from fedjob_operator._api.status import FederatedJobStatus, SecureSum
 from fedjob_operator._core.diagnostics.needs import extra_seconds
-from fedjob_operator._core.state.actions import AskParty
+from fedjob_operator._core.scheduling.leaving_out import leaves_out
+from fedjob_operator._core.state.actions import AskParty, CallRoll
 from fedjob_operator._core.state.conditions import is_suspended
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Exchange, PodView, after
@@ -37,6 +39,8 @@ FINISH_SECONDS: Final = 60
 """Time after the seal for which a suspension waits, since new pods might not reproduce the inputs.
 
 A large model adds to it."""
+ROLL_SECONDS: Final = 20
+"""Time for which the answer of a party to the roll call counts."""
 _RESTART_CODES: Final = frozenset({ErrorCode.NOT_FOUND, ErrorCode.WRONG_JOB})
 """Refusals by which a party shows that it has restarted, and so has forgotten the sum."""
 _FINAL_CODES: Final = frozenset(code for code in ErrorCode if not code.retryable)
@@ -171,7 +175,7 @@ def exchange(
     if roster_calls or not is_added:
         return Step(status=status, actions=roster_calls)
     if stored.seal is None:
-        return _write_seal(context, stored, roster)
+        return _call_roll(context, name, roster) or _write_seal(context, stored, roster)
     if calls:
         return Step(status=status, actions=tuple(calls))
     return Revealed(views)
@@ -185,6 +189,22 @@ def _final_failure(context: Context, call: AskParty, ready: Ready) -> Dropped | 
     if failure.code in _RESTART_CODES:
         return Dropped()
     return Refused(tuple(ready.examples), Reason.PROTOCOL_MISMATCH, failure.message)
+
+
+def _call_roll(context: Context, name: SumName, roster: Roster) -> Step | None:
+    """Return the step that asks the parties whether they are still there; ``None`` once all have just answered.
+
+    One that has frozen since its upload can still be left out now, but not after the seal.
+    """
+    if not leaves_out(context):
+        return None
+    calls = []
+    for ready in roster:
+        pod = context.pods.clients[min(ready.examples)]
+        asked_for, asked_at = context.seen.roll.get(pod.incarnation, (None, context.now))
+        if asked_for != name or context.now > after(asked_at, ROLL_SECONDS):
+            calls.append(CallRoll(pod=pod, sum=name, at=context.now))
+    return Step(status=context.status, actions=tuple(calls)) if calls else None
 
 
 def _write_seal(context: Context, stored: SecureSum, roster: Roster) -> Step:

@@ -214,7 +214,7 @@ def _omission(
     gone = sorted(set(intent.clients) - _present(context))
     if older := _too_old_for(context, intent.clients, check.purpose):
         warning = f"{_named(context, older)}: too old for {check.title}, so {check.omission}; upgrade them"
-    elif gone and len(intent.clients) - len(gone) >= min_clients(context.spec):
+    elif gone and _are_enough(context, set(intent.clients).difference(gone)):
         warning = f"{_named(context, gone)}: left before {check.title}, so {check.omission}"
     elif _too_large_for_members(context, question):
         warning = f"the columns have too many values for {check.title}, so {check.omission}"
@@ -225,6 +225,11 @@ def _omission(
 
 def _present(context: Context) -> set[int]:
     return set(context.pods.wanted) - context.pods.lost - departed_members(context)
+
+
+def _are_enough(context: Context, clients: set[int]) -> bool:
+    """Return whether the survey can do with these clients. The quorum has already let the silent ones be left out."""
+    return bool(clients) and len(clients | context.pods.left_out) >= min_clients(context.spec)
 
 
 def _inquire(
@@ -355,7 +360,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     remaining.difference_update(gone)
     has_later_sum = status.secure_sum is not None and status.secure_sum.purpose is not SurveyStatistic.purpose
     is_sealed = collected.is_sealed or has_later_sum
-    if is_sealed or len(remaining) < min_clients(context.spec):
+    if is_sealed or not _are_enough(context, remaining):
         return _await_clients(context, gone, collected)
     intent = intent.model_copy(update={"clients": tuple(sorted(remaining))})
     return Step(status=status.model_copy(update={"survey": intent}))
