@@ -1847,6 +1847,21 @@ spec:
               message: is more than clientsPerRound
               reason: FieldValueInvalid
               fieldPath: .roundPolicy.minReports
+            - rule: 'self.roundPolicy.?onSilence.orValue('''') != ''LeaveOut'' || (!self.clientGroups.exists(g, has(g.external)
+                && has(g.external.project)) && (!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
+                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max() : has(g.maxReplicas) && (!has(g.replicas)
+                || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas) ? g.replicas : 0).sum()].all(n, [has(self.roundPolicy.clientsPerRound)
+                ? (type(self.roundPolicy.clientsPerRound) == int ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0,
+                self.roundPolicy.clientsPerRound.size() - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0,
+                self.roundPolicy.clientsPerRound.size() - 1)) * n + 99) / 100)) : n].all(w, self.roundPolicy.?minReports.orValue(w)
+                < n && (has(self.minClients) ? self.minClients < n : w < n || !self.clientGroups.exists(g, has(g.external)
+                && has(g.external.federation)))))))'
+              message: is LeaveOut, but the job needs all its clients; set roundPolicy.minReports and minClients to fewer,
+                which a project does not allow
+              reason: FieldValueInvalid
+              fieldPath: .roundPolicy.onSilence
             - rule: '!has(self.minClients) || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) ||
                 g.external.members.size() > 0) : has(g.replicas))) || self.minClients <= self.clientGroups.map(g, has(g.external)
                 ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas : 0)).sum()'
@@ -2194,7 +2209,7 @@ spec:
                       type: object
                       properties:
                         client:
-                          description: Index of the client.
+                          description: Index of the client. A worker is listed with its first client.
                           type: integer
                           minimum: 0
                           maximum: 9999
@@ -2203,6 +2218,17 @@ spec:
                           type: string
                           format: date-time
                           maxLength: 64
+                        run:
+                          description: Fingerprint of its process. The entry ends when another one takes its place.
+                          type: string
+                          maxLength: 16
+                        leftOut:
+                          description: True while the job goes on without it.
+                          type: boolean
+                        message:
+                          description: The client's name, why the job does not leave it out, and the remedy.
+                          type: string
+                          maxLength: 512
                       required:
                       - client
                       - since
@@ -2855,8 +2881,8 @@ spec:
                         SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
                         MemoryTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel,
                         OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile, MetricNotFinite,
-                        CodeIncomplete, GpuUnused, RarelyCounted, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
-                        SiteMissing, EditIgnored or Study.
+                        CodeIncomplete, GpuUnused, RarelyCounted, ClientLeftOut, UpdateNotDelivered, EvaluationNotDelivered,
+                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
                       type: string
                       maxLength: 1024
                     round:
