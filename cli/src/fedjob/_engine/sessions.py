@@ -190,10 +190,11 @@ def session_job(template: FederatedJob, request: TrainingRequest, *, places: int
     spec = document["spec"]
     spec["rounds"] = request.rounds or spec["rounds"]
     training = {"learningRate": request.learning_rate, "epochs": request.epochs, "batchSize": request.batch_size}
-    # The only group's values become the job's, so that a request can replace them.
-    of_template = dump(training_of(template.spec, template.spec.client_groups[0]))
-    spec["clientGroups"][0].pop("training", None)
-    spec["training"] = {**of_template, **_without_none(training)}
+    spec["training"] = {**spec.get("training", {}), **_without_none(training)}
+    if of_group := spec["clientGroups"][0].get("training"):  # it would override the request
+        of_group |= _without_none({"epochs": request.epochs, "batchSize": request.batch_size})
+        if request.epochs:
+            of_group.pop("localSteps", None)
     # The request counts the training examples of one client, and the manifest those of all.
     train_samples = None if request.num_train_samples is None else request.num_train_samples * places
     if samples := _without_none({"maxTrainSamples": train_samples, "maxTestSamples": request.num_validation_samples}):
@@ -225,7 +226,7 @@ def session_summary(number: int, job: FederatedJob, before: float | None) -> Ses
         before: The objective's metric of the last model, which counts if the session starts with this one.
     """
     status = job.status
-    training = job.spec.training
+    training = training_of(job.spec, job.spec.client_groups[0])
     objective = job.spec.objective
     metric = objective.metric if objective else None
     state = f"{status.phase}: {status.message}" if status.phase is Phase.FAILED else str(status.phase)

@@ -44,6 +44,7 @@ HONOURED = {
     f"{GROUP}.trainer": "own:Net",
     f"{GROUP}.args": "[--fast]",
     f"{GROUP}.torchrunProcesses": "2",
+    f"{GROUP}.training": "{localSteps: 7, batchSize: 7}",
     f"{GROUP}.device": "CPU",
     f"{GROUP}.backoffLimit": "7",
     f"{GROUP}.data": "{maxTrainSamples: 70}",

@@ -1,16 +1,15 @@
 """The values for each group's training that `fedjob describe` proposes, and the commands that follow such values."""
 
-import json
-
 import pytest
 import yaml
 
 import fedjob
-from fedjob._engine.sessions import session_job
+from fedjob._engine.sessions import session_job, session_summary
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._manifest.privacy_warnings import privacy_warnings
 from fedjob._manifest.reading import check_document
 from fedjob._results.pacing import proposal
+from fedjob_operator._api.types import dump
 from fedjob_protocol._messages.registration import TrainingRequest
 from fedjob_protocol._privacy.accountant import spent
 from tests.support.builders import a_job, contribution, record
@@ -94,7 +93,7 @@ def test_unequal_values_under_masks_get_a_warning(epochs):
 
 
 def test_the_coordinator_foresees_that_sites_refuse_unequal_values():
-    document = json.loads(json.dumps(drafted(label="ill").document))
+    document = drafted(label="ill").document
     document["spec"] |= {"strategy": {"weighting": "Uniform"}}
     document["spec"]["clientGroups"].append({"name": "own", "replicas": 1, "training": {"epochs": 7}})
     job = check_document(document)
@@ -104,8 +103,9 @@ def test_the_coordinator_foresees_that_sites_refuse_unequal_values():
 
 
 def test_a_request_to_a_server_replaces_the_values_of_its_group():
-    group = {"name": "sites", "external": {}, "training": {"epochs": 3, "batchSize": 8}}
-    spec = session_job(
-        a_job().having(clientGroups=[group]).build(), TrainingRequest(epochs=5), places=1, model=None
-    ).spec
-    assert (spec.training.epochs, spec.training.batch_size, spec.client_groups[0].training) == (5, 8, None)
+    template = a_job().having(
+        clientGroups=[{"name": "a", "external": {}, "training": {"localSteps": 3, "batchSize": 8}}]
+    )
+    job = session_job(template.build(), TrainingRequest(epochs=5), places=1, model=None)
+    assert dump(job.spec.client_groups[0].training) == {"epochs": 5, "batchSize": 8}
+    assert session_summary(1, job, None).batch_size == 8

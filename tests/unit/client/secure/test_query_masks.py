@@ -32,6 +32,7 @@ def started(root, count=3, *, attempt=1, named=None, rule=None, check=lambda _: 
             party=Party(index, KEYS[index], folder, 3, rule),
             config=SimpleNamespace(index=index),
             context=lambda *parts: digest_of("context", *parts),
+            common=lambda task: task,
             terms=lambda _: None,
         )
         parties.append(QueryMasks(Handshake(job), check, task, {index: index not in empty}))
