@@ -10,7 +10,8 @@ from pathlib import Path
 
 import numpy as np
 
-from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Role, TrainConfig, Update
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_protocol.config import Role
 
 
 class Sleeper:

@@ -108,7 +108,7 @@ def _add(total: dict[Activity, float], times: Times, factor: float = 1.0) -> Non
 
 
 def _lanes(context: Context, record: RoundRecord) -> dict[int, _Lane]:
-    """Return the lanes of the participants by the index of their pod, except those of pods that never started."""
+    """Return the lanes of the participants and of silent pods by their index, except those that never started."""
     reported = [item.client for item in record.contributors]
     pod_of = training_pods(context.job, _intent(context, record), {*record.participants, *reported})
     lanes = defaultdict[int, _Lane](_Lane)
@@ -127,6 +127,10 @@ def _lanes(context: Context, record: RoundRecord) -> dict[int, _Lane]:
         index = pod_of[client]
         if index in lanes or has_on_demand_pods(context.spec) or _is_held(context.pods.clients.get(index)):
             lanes[index].loss = _loss(reasons.get(client))
+    for index in context.pods.left_out.difference(lanes):  # a silent pod keeps its resources
+        pod = context.pods.clients.get(index)
+        if pod and pod.index == index and _is_held(pod):
+            lanes[index].loss = Activity.MISSING_PODS
     return lanes
 
 
@@ -141,7 +145,8 @@ def _loss(reason: str | None) -> Activity:
         return Activity.DISCARDED_UPDATES
     if reason == Reason.TRANSFER_FAILED:
         return Activity.TRANSFERS
-    return Activity.MISSING_PODS if reason == Reason.CLIENT_LOST else Activity.FAILED_ATTEMPTS
+    is_missing = reason in (Reason.CLIENT_LOST, Reason.CLIENT_SILENT)
+    return Activity.MISSING_PODS if is_missing else Activity.FAILED_ATTEMPTS
 
 
 def _is_held(pod: PodView | None) -> bool:

@@ -9,6 +9,7 @@ from fedjob_aggregator._rounds.abridging import abridged_contributors
 from fedjob_operator._adapters.metrics import OperatorMetrics
 from fedjob_operator._api.giving_way import GivingWay
 from fedjob_operator._api.guests import Guests
+from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.status import KeptVolume, RecentRound
 from fedjob_operator._api.utilization import Utilization
 from fedjob_operator._core.diagnostics.round_time import Activity
@@ -96,6 +97,13 @@ def test_spare_and_unselected_clients_hold_their_pods():
 def test_a_pod_that_was_never_scheduled_holds_nothing():
     observed = seen().ready(0, 1).waiting(2, Reason.UNSCHEDULABLE, "no GPU")
     assert seconds(a_job(), timed({0: (10, 10), 1: (10, 10)}, absent=[2]), observed) == {"Training": 20}
+
+
+def test_a_silent_pod_that_is_left_out_is_missing():
+    job = a_job().policy(minReports=2, onSilence="LeaveOut").accepted()
+    silent = job.status.clients.model_copy(update={"silent": (SilentClient(client=2, since=at(0)),)})
+    committed = timed({0: (10, 10), 1: (10, 10)})
+    assert seconds(job.with_status(clients=silent), committed) == {"Training": 20, "MissingPods": 10}
 
 
 def test_all_wait_for_a_client_that_misses_the_deadline():
