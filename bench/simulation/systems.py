@@ -148,7 +148,7 @@ def manifest(experiment: Experiment, hosts: int, *, vectorize: bool = False) -> 
     if experiment.work == "logistic":
         spec["data"] = {"name": "synthetic-logistic", "parameters": {"features": 10, "numSamples": 60}}
     else:
-        group["trainer"] = TRAINERS[experiment.work]
+        group |= {"trainer": TRAINERS[experiment.work], "stateless": True}
     if experiment.work == "mcmahan":
         spec["data"] = {"name": "mnist", "path": experiment.images, "partition": {"scheme": experiment.partition}}
     return {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "bench"}, "spec": spec}

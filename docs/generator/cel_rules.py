@@ -6,10 +6,11 @@ exist only here: those on the job's name and on local files, which only `fedjob 
 The API server evaluates them at each status write, too. So a rule tests the usual case before it loops over the groups.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
-from typing import Final
+from typing import Any, Final
 
+from fedjob_operator._api.stateless import GROUP_BINDINGS, JOB_BINDINGS, Binding
 from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
 from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
@@ -458,14 +459,39 @@ _SPEC: Final = (
     ),
 )
 
+_IS_BOUND: Final = {
+    "external": "has(self.external)",
+    "trainer": _has_script("self"),
+    "volumeClaimTemplates": "self.volumeClaimTemplates.size() > 0",
+    "model.exclude": "self.model.exclude.size() > 0",
+    "training.localBaseline": "has(self.training.localBaseline) && self.training.localBaseline",
+    "clientPods": "self.clientPods == 'PerRound'",
+    "privacy.secureAggregation": "has(self.privacy) && has(self.privacy.secureAggregation)",
+    "privacy.differential.unit": "has(self.privacy) && has(self.privacy.differential) && "
+    "self.privacy.differential.unit == 'Record'",
+}
+"""For each field that may tie clients to their pods, the expression that is true if it does."""
+
+
+def _stateless_rules(bindings: Iterable[Binding[Any]], is_declared: str) -> Iterator[Validation]:
+    for binding in bindings:
+        rule = f"!({_IS_BOUND[binding.field]}) || !({is_declared})"
+        yield Validation(rule=rule, message=binding.refusal, field=f".{binding.field}", reason=FORBIDDEN)
+
+
+_STATELESS_GROUP: Final = tuple(_stateless_rules(GROUP_BINDINGS, "has(self.stateless) && self.stateless"))
+_STATELESS_JOB: Final = tuple(
+    _stateless_rules(JOB_BINDINGS, "self.clientGroups.exists(g, has(g.stateless) && g.stateless)")
+)
+
 RULES: Final[Mapping[str, tuple[Validation, ...]]] = MappingProxyType(
     {
         "Aggregator": _AGGREGATOR,
-        "ClientGroup": _CLIENT_GROUP,
+        "ClientGroup": (*_CLIENT_GROUP, *_STATELESS_GROUP),
         "CodeSpec": _CODE,
         "Evaluation": _EVALUATION,
         "External": _EXTERNAL,
-        "FederatedJobSpec": _SPEC,
+        "FederatedJobSpec": (*_SPEC, *_STATELESS_JOB),
         "GitCode": _GIT,
         "InitFrom": _INIT_FROM,
         "JobCheckpoint": _JOB_CHECKPOINT,

@@ -36,6 +36,7 @@ FEATURES: Final[Mapping[str, Mapping[str, Any]]] = {
     },
     "only some clients per round": {"roundPolicy": {"clientsPerRound": 6}},
     "workers (`clientsPerPod`)": {"group": {"clientsPerPod": 2}},
+    "`stateless: true`": {"group": {"stateless": True}},
     "external clients (`external`)": _MEMBERS,
     "`clientPods: PerRound`": {"clientPods": "PerRound"},
     "tables": _TABLES,

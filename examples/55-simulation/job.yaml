@@ -16,5 +16,6 @@ spec:
     replicas: 1000
     clientsPerPod: 500                   # per process here, per pod on a cluster; the model does not depend on it
     trainer: phones.client:GestureNet
+    stateless: true                      # it keeps nothing between rounds, so the processes share each round evenly
     # image: registry.example.org/me/phones:1    # on a cluster: built with the Dockerfile in this folder
   objective: {metric: accuracy, mode: Max}

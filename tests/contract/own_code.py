@@ -42,6 +42,15 @@ class Wide(Momentum):
         return super().evaluate({"w": params["w"].mean(axis=0)}, config)
 
 
+class Forgetful(Wide):
+    """Starts each round without a velocity, and so keeps nothing."""
+
+    def train(self, params, config):
+        update = super().train(params, config)
+        self.velocity = 0.0
+        return update
+
+
 class Cooling(Algorithm):
     """Asks for a mean and a sum at once, and sends the sites a state that grows."""
 

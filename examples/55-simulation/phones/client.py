@@ -22,7 +22,7 @@ def recordings(seed: int, gestures: int, count: int) -> TensorDataset:
 
 
 class GestureNet(TorchTrainer):
-    """Trainer of one phone. Phones share a process, so keep their state in `self`, not in globals."""
+    """Trainer of one phone. Phones share a process, and job.yaml declares that they keep no state."""
 
     def make_model(self) -> nn.Module:
         """Create the network. PyTorch is seeded with the job's seed."""

@@ -262,9 +262,10 @@ class ClientGroup(Message):
     training: GroupTraining | None = Field(default=None, exclude_if=is_absent)
     """The amount of training of this group's clients in one round, so that faster clients need not wait for slower
     ones. Immutable. Default: as in `spec.training`."""
-    stateless: Bool | None = Field(default=None, exclude_if=is_absent)
+    stateless: Bool | None = Field(default=None, exclude_if=lambda value: value is None)
     """Declares that the trainer keeps nothing between rounds, and that each worker can read the data of all clients of
-    the group. The workers then share each round's clients evenly. Immutable. Default: true for built-in models."""
+    the group. The workers then share each round's clients evenly. Immutable. Default: true for built-in models,
+    unless the template has volumes or init containers, or the job ties clients to their pods."""
     device: Device = Device.AUTO
     """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0

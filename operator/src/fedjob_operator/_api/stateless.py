@@ -1,42 +1,73 @@
 """Resolve ``clientGroups[].stateless``: whether any worker of a group may train any of its clients.
 
-A worker is a pod with several clients. A client that trains at another worker than its own is a *guest* there.
+A worker is a pod with several clients. A *binding* is a setting that ties each client to its own pod.
 """
+
+from collections.abc import Callable
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from fedjob_operator._api.resolve import has_on_demand_pods, is_secure, runs_own_code, script_of, traits
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import as_object
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
+Part = TypeVar("Part")
+
+
+class Binding(NamedTuple, Generic[Part]):
+    """A field of a group or of the spec that may tie clients to their pods."""
+
+    field: str
+    reason: str
+    applies: Callable[[Part], object]
+
+    @property
+    def refusal(self) -> str:
+        """The message about this field if a group is declared stateless."""
+        return f"does not fit a stateless group, since {self.reason}; remove stateless: true"
+
+
+GROUP_BINDINGS: Final[tuple[Binding[ClientGroup], ...]] = (
+    Binding("external", "each member has its data at its own site", lambda group: group.external),
+    Binding("trainer", "a script has one client in each process", script_of),
+    Binding("volumeClaimTemplates", "each pod has files of its own", lambda group: group.volume_claim_templates),
+)
+JOB_BINDINGS: Final[tuple[Binding[FederatedJobSpec], ...]] = (
+    Binding("model.exclude", "each client keeps layers of its own", lambda spec: spec.model.exclude),
+    Binding(
+        "training.localBaseline", "each client keeps a model of its own", lambda spec: spec.training.local_baseline
+    ),
+    Binding("clientPods", "only the workers of selected clients exist with PerRound", has_on_demand_pods),
+    Binding("privacy.secureAggregation", "each pod is a party with fixed clients", is_secure),
+    Binding(
+        "privacy.differential.unit",
+        "each client keeps a ledger of its budget with Record",
+        lambda spec: differential(spec.privacy, PrivacyUnit.RECORD),
+    ),
+)
+ALGORITHM_BINDINGS: Final[tuple[Binding[FederatedJobSpec], ...]] = (
+    Binding("strategy.name", "its clients keep arrays between rounds", lambda spec: traits(spec).keeps_memory),
+    Binding(
+        "strategy.name",
+        "its clients keep their rows in memory between questions",
+        lambda spec: traits(spec).has_queries or not traits(spec).trains,
+    ),
+)
+
 
 def is_stateless(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     """Return whether the workers of a group may share its clients. Only built-in code declares that by itself."""
-    if group.stateless is False or binding(spec, group):
-        return False
-    return group.stateless or not (runs_own_code(spec, group) or _may_have_own_files(group))
+    is_declared = group.stateless
+    if is_declared is None:
+        is_declared = not (runs_own_code(spec, group) or _may_have_own_files(group))
+    return is_declared and binding(spec, group) is None
 
 
 def binding(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
-    """Return what binds the clients of a group to their pods; ``None`` if the manifest shows nothing."""
-    algorithm = traits(spec)
-    name = spec.strategy.name
-    bindings = {
-        "external clients have their data at their own sites": group.external is not None,
-        "a script has one client in each process": script_of(group) is not None,
-        "volumeClaimTemplates give each pod files of its own": bool(group.volume_claim_templates),
-        "with clientPods PerRound, only the pods of selected clients exist": has_on_demand_pods(spec),
-        "with model.exclude, each client keeps layers of its own": bool(spec.model.exclude),
-        "with training.localBaseline, each client keeps a model of its own": bool(spec.training.local_baseline),
-        "with secure aggregation, each pod is a party with fixed clients": is_secure(spec),
-        "with differential privacy for records, each client keeps a ledger": _has_ledgers(spec),
-        f"with {name}, each client keeps arrays between rounds": algorithm.keeps_memory,
-        f"with {name}, each client keeps its rows between questions": algorithm.has_queries or not algorithm.trains,
-    }
-    return next((reason for reason, applies in bindings.items() if applies), None)
-
-
-def _has_ledgers(spec: FederatedJobSpec) -> bool:
-    return differential(spec.privacy, PrivacyUnit.RECORD) is not None
+    """Return the first reason why the clients of a group are tied to their pods; ``None`` if the manifest has none."""
+    reasons = [item.reason for item in GROUP_BINDINGS if item.applies(group)]
+    reasons += [item.reason for item in (*JOB_BINDINGS, *ALGORITHM_BINDINGS) if item.applies(spec)]
+    return reasons[0] if reasons else None
 
 
 def _may_have_own_files(group: ClientGroup) -> bool:

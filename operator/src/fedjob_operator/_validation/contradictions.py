@@ -33,6 +33,7 @@ from fedjob_operator._validation.privacy import privacy_contradictions
 from fedjob_operator._validation.results import results_contradictions
 from fedjob_operator._validation.scripts import script_contradictions
 from fedjob_operator._validation.silence import silence_contradictions
+from fedjob_operator._validation.stateless import stateless_contradictions
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -53,6 +54,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_group_problems(spec),
         *group_training_contradictions(spec),
         *script_contradictions(spec),
+        *stateless_contradictions(spec),
         *code_contradictions(spec),
         *_too_large_for_members(spec),
         *federation_contradictions(spec),
