@@ -801,7 +801,8 @@ spec:
                     stateless:
                       description: 'Declares that the trainer keeps nothing between rounds, and that each worker can read
                         the data of all clients of the group. The workers then share each round''s clients evenly. Immutable.
-                        Default: true for built-in models.'
+                        Default: true for built-in models, unless the template has volumes or init containers, or the job
+                        ties clients to their pods.'
                       type: boolean
                     device:
                       description: 'Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable.
@@ -1058,6 +1059,20 @@ spec:
                     message: takes the place of epochs; remove one of them
                     reason: FieldValueInvalid
                     fieldPath: .training.localSteps
+                  - rule: '!(has(self.external)) || !(has(self.stateless) && self.stateless)'
+                    message: 'does not fit a stateless group, since each member has its data at its own site; remove stateless:
+                      true'
+                    reason: FieldValueForbidden
+                    fieldPath: .external
+                  - rule: '!((has(self.trainer) && !self.trainer.contains('':''))) || !(has(self.stateless) && self.stateless)'
+                    message: 'does not fit a stateless group, since a script has one client in each process; remove stateless:
+                      true'
+                    reason: FieldValueForbidden
+                    fieldPath: .trainer
+                  - rule: '!(self.volumeClaimTemplates.size() > 0) || !(has(self.stateless) && self.stateless)'
+                    message: 'does not fit a stateless group, since each pod has files of its own; remove stateless: true'
+                    reason: FieldValueForbidden
+                    fieldPath: .volumeClaimTemplates
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - name
@@ -1891,6 +1906,31 @@ spec:
               message: needs spec.objective, which selects the metric
               reason: FieldValueInvalid
               fieldPath: .stop.patienceRounds
+            - rule: '!(self.model.exclude.size() > 0) || !(self.clientGroups.exists(g, has(g.stateless) && g.stateless))'
+              message: 'does not fit a stateless group, since each client keeps layers of its own; remove stateless: true'
+              reason: FieldValueForbidden
+              fieldPath: .model.exclude
+            - rule: '!(has(self.training.localBaseline) && self.training.localBaseline) || !(self.clientGroups.exists(g, has(g.stateless)
+                && g.stateless))'
+              message: 'does not fit a stateless group, since each client keeps a model of its own; remove stateless: true'
+              reason: FieldValueForbidden
+              fieldPath: .training.localBaseline
+            - rule: '!(self.clientPods == ''PerRound'') || !(self.clientGroups.exists(g, has(g.stateless) && g.stateless))'
+              message: 'does not fit a stateless group, since only the workers of selected clients exist with PerRound; remove
+                stateless: true'
+              reason: FieldValueForbidden
+              fieldPath: .clientPods
+            - rule: '!(has(self.privacy) && has(self.privacy.secureAggregation)) || !(self.clientGroups.exists(g, has(g.stateless)
+                && g.stateless))'
+              message: 'does not fit a stateless group, since each pod is a party with fixed clients; remove stateless: true'
+              reason: FieldValueForbidden
+              fieldPath: .privacy.secureAggregation
+            - rule: '!(has(self.privacy) && has(self.privacy.differential) && self.privacy.differential.unit == ''Record'')
+                || !(self.clientGroups.exists(g, has(g.stateless) && g.stateless))'
+              message: 'does not fit a stateless group, since each client keeps a ledger of its budget with Record; remove
+                stateless: true'
+              reason: FieldValueForbidden
+              fieldPath: .privacy.differential.unit
           status:
             description: Observed state of the job.
             type: object
