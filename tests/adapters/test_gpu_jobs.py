@@ -11,6 +11,7 @@ from fedjob._local.machine import Machine
 from tests.support.builders import a_job
 from tests.support.packings import completed
 from tests.support.runs import live_run, manifest, write_manifest
+from tests.support.silence import is_pulse
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -30,7 +31,7 @@ def test_a_kill_ends_a_client_s_ranks_and_leaves_the_digest(tmp_path):
     with live_run(file, tmp_path / "killed") as run:
         run.wait_until(lambda: run.folder.committed() >= 1, "round 1", 240)
         client = run.programs()["client-0"]
-        (rank,) = psutil.Process(client.pid).children()
+        (rank,) = [child for child in client.children() if not is_pulse(child)]
         client.kill()
         assert run.folder.committed() < spec["rounds"]
         wait_until(lambda: not rank.is_running() or rank.status() == psutil.STATUS_ZOMBIE, "the end of the rank")

@@ -12,12 +12,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.integration.steering import running_first
 from tests.support.certificates import make_certificate
 from tests.support.cohorts import COLUMNS, cohorts, write_table
 from tests.support.faults.points import Fault, environment_of
 from tests.support.outside import HandStarted
 from tests.support.repository import ROOT
 from tests.support.runs import RUN_SECONDS, Folder, live_run, manifest, write_manifest
+from tests.support.silence import SHORT_SILENCE
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
 
@@ -56,7 +58,10 @@ def run(subject, cell, root, rounds_before_kill=1, **fields):
         odd = (80 + 100 * (columns["weight"] - 80)).round() if subject.has_formula else columns["weight"] * 1000
         write_table(root / f"{name}.csv", columns | ({"weight": odd} if name == "north" else {}))
     faults = _kills(subject, cell, rounds_before_kill) if cell.fate == "killed" else ()
+    if cell.fate == "frozen":
+        faults = _freezes(cell)
     settings = environment_of(faults, root) if faults else {}
+    settings |= running_first(root, SHORT_SILENCE) if cell.fate == "frozen" else {}
     address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
     listen = ("--listen", address, "--tls-cert", certificate) if cell.place == "member" else ()
     document = _job(subject, cell)
@@ -93,9 +98,19 @@ def _kills(subject, cell, rounds):
     )
 
 
+def _freezes(cell):
+    """Stop the second site for good, when it has trained in round 2."""
+    clients, trainings = ([VICTIM], 3) if cell.place == "host" else ([VICTIM, VICTIM + 1], 2)
+    return tuple(
+        Fault(program=f"client-{at}", point="train", when="after", nth=trainings, action="stop") for at in clients
+    )
+
+
 def _job(subject, cell):
     def group(name):
-        own = {"replicas": 2, "clientsPerPod": 2 if cell.place == "host" else 1, "data": {"path": f"{name}.csv"}}
+        # A secure sum needs three parties besides a frozen host.
+        is_host = cell.place == "host" and (cell.fate, name) != ("frozen", SITES[0])
+        own = {"replicas": 2, "clientsPerPod": 2 if is_host else 1, "data": {"path": f"{name}.csv"}}
         place = {"external": {"minClients": 2}} if cell.place == "member" else own
         if name in subject.group_training:
             place["training"] = subject.group_training[name]

@@ -24,6 +24,7 @@ from tests.support.federations import (
 )
 from tests.support.kubectl import condition
 from tests.support.runs import fedjob
+from tests.support.silence import is_pulse
 from tests.support.waiting import wait_until
 
 STUDY_SECONDS = 480.0
@@ -63,7 +64,7 @@ def awaits(waiting_for):
 def held_in_a_round(agent):
     """Stop a site's member after its first sums, so that the study cannot end meanwhile."""
     wait_until(lambda: any(line["task"] == "analyse" for line in agent.audit()), "a round", STUDY_SECONDS)
-    (member,) = agent.children()
+    (member,) = [child for child in agent.children() if not is_pulse(child)]
     member.suspend()
     try:
         yield

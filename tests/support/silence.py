@@ -1,14 +1,18 @@
 """Short time limits for silence, and a trainer that holds the interpreter."""
 
+from contextlib import suppress
+
+import psutil
+
 SHORT_SILENCE = """
+import sys
+
 from fedjob_protocol._messages import pulse, registration
 
 pulse.PULSE_SECONDS, pulse.SILENT_SECONDS = 0.5, 5.0
 registration.POLL_SECONDS, registration.LOST_SECONDS = 1.0, 4.0
 
-import sys
-
-if "fedjob" in sys.orig_argv[1].rpartition("/")[2].split():
+if sys.argv[0].endswith("/fedjob"):
     from fedjob_operator import _performer
     from fedjob_operator._adapters import http
 
@@ -34,3 +38,10 @@ def hold_interpreter(record):
 logging.getLogger("fedjob_client._training.training").addFilter(hold_interpreter)
 """
 """A client's training holds the interpreter until a byte is written to the named pipe ``interpreter-INDEX``."""
+
+
+def is_pulse(process: psutil.Process) -> bool:
+    """Return whether a process sends the pulse of a client."""
+    with suppress(psutil.Error):
+        return any(word.endswith("pulse_process.py") for word in process.cmdline())
+    return False

@@ -12,6 +12,7 @@ from tests.support import own_algorithm
 from tests.support.federations import Consortium
 from tests.support.own_code import write_files
 from tests.support.runs import manifest
+from tests.support.silence import is_pulse
 
 pytestmark = pytest.mark.slow
 
@@ -87,7 +88,7 @@ def test_an_approved_algorithm_runs_and_its_model_can_be_continued(heart):
 def test_a_member_has_no_port_and_stops_at_a_rejection(heart):
     north, run = heart.agents["north"], heart.run(job("long", rounds=100_000))
     north.wait_until(lambda: any((at["job"], at["task"]) == ("long", "train") for at in north.audit()), "a training")
-    (member,) = north.children()
+    (member,) = [child for child in north.children() if not is_pulse(child)]
     assert psutil.CONN_LISTEN not in {each.status for each in member.net_connections()}
     Review(AgentFolder(north.state)).reject("long", "consent was withdrawn")
     north.wait_until(lambda: not north.children(), "the end of the member")

@@ -173,6 +173,10 @@ class Invariants:
         if drawn is None:
             self._late = status.clients.late_indices
             drawn = self._drawn[number, resample] = self._select(number, resample, status.clients.lost_indices)
+        left_out = tuple(entry.client for entry in status.clients.silent or () if entry.left_out)
+        if left_out and current.selected != drawn:  # the next in rank takes its place
+            absent = status.clients.lost_indices + left_out
+            drawn = self._drawn[number, resample] = self._select(number, resample, absent)
         require(current.selected == drawn, f"round {number}.{resample} is for {current.selected}, not for {drawn}")
 
     def _select(self, number: int, resample: int, lost: tuple[int, ...]) -> tuple[int, ...]:

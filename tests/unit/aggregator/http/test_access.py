@@ -19,6 +19,8 @@ REQUESTS = {
     "clients": ("GET", "/v1/clients"),
     "poll": ("PUT", "/v1/clients"),
     "answer": ("PUT", "/v1/answers/5f"),
+    "pulse": ("PUT", "/v1/pulses/1"),
+    "pulse of another": ("PUT", "/v1/pulses/0"),
     "ask a member": ("GET", "/v1/members/1/v1/info"),
     "command a member": ("PUT", "/v1/members/1/v1/job"),
     "replace": ("DELETE", "/v1/clients/1"),
@@ -36,7 +38,7 @@ REQUESTS = {
 @pytest.mark.parametrize(
     ("holder", "allowed"),
     [
-        ("client/1", {"upload", "report", "poll", "answer", "model", "newest model"}),
+        ("client/1", {"upload", "report", "poll", "answer", "pulse", "model", "newest model"}),
         ("evaluator/0", {"model", "newest model"}),
         ("server/0", {"model", "newest model"}),
         ("reader", {"model", "newest model", "log"}),

@@ -124,7 +124,6 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 def clients_routes(service: Service) -> APIRouter:
     """Return the routes by which the operator manages clients, and that of their pulses."""
     router = APIRouter(tags=["v1"])
-    registrations = service.registrations
     generation = parameter("generation", "query", "Number of earlier replacements of this index; default 0.")
     path = parameter("path", "path", "Path of the member's API, such as `v1/info`.", kind="string")
 
@@ -132,6 +131,7 @@ def clients_routes(service: Service) -> APIRouter:
     async def list_clients(_request: Request) -> Response:
         """Return the requests to replace clients, the members, and whose pulse has stopped."""
         replaced = service.store.manifest.replaced
+        registrations = service.registrations
         pulses = registrations.pulses.report() or None
         return answer(ReplacedClients(clients=replaced, members=registrations.members(), pulses=pulses))
 
@@ -141,13 +141,13 @@ def clients_routes(service: Service) -> APIRouter:
         run = request.headers.get(BOOT_HEADER, "")
         if not _RUN.fullmatch(run):
             raise Refusal(ErrorCode.BAD_REQUEST, f"{BOOT_HEADER} must have 1 to 253 printable characters")
-        registrations.hear_pulse(client_of(request), run)
+        service.registrations.hear_pulse(client_of(request), run)
         return Response(status_code=204)
 
     @router.post(CLIENTS_PATH, **described(ReplacedClients, takes=ExternalGroups))
     async def allow_members(request: Request) -> Response:
         """Set the names of the members that may register; answer as `GET` does."""
-        registrations.allow(await read_message(request, ExternalGroups))
+        service.registrations.allow(await read_message(request, ExternalGroups))
         return await list_clients(request)
 
     @router.delete(CLIENT_PATH, **described(ClientReplacements, parameters=[CLIENT, generation]))
@@ -169,8 +169,8 @@ def clients_routes(service: Service) -> APIRouter:
             path=target,
             body=(await read_body(request, body_limit(target))).decode(),
         )
-        boot_id = registrations.reachable(client_of(request))  # refuses if the member is lost
-        asking = registrations.relay.ask(boot_id, passed)
+        boot_id = service.registrations.reachable(client_of(request))  # refuses if the member is lost
+        asking = service.registrations.relay.ask(boot_id, passed)
         member_answer = await while_connected(request, asking)
         is_error = member_answer.status >= HTTPStatus.BAD_REQUEST
         status = member_answer.status if is_error else HTTPStatus.OK  # a status such as 204 would allow no body

@@ -7,7 +7,6 @@ Silence counts only while pulses could have arrived. It is measured by a clock t
 arriving by the same way. So an outage, or the sleep of the machine, adds only a few seconds to it.
 """
 
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
@@ -52,9 +51,9 @@ class _Heard:
 class Pulses:
     """The last pulse of each run. They are in memory only."""
 
-    def __init__(self, wall_clock: Callable[[], datetime], clock: Callable[[], float] | None = None) -> None:
+    def __init__(self, wall_clock: Callable[[], datetime], clock: Callable[[], float]) -> None:
         self._wall_clock = wall_clock
-        self._clock = clock or time.monotonic
+        self._clock = clock
         self._direct = _Uptime()
         self._through_hub = _Uptime()
         self._runs: dict[int, dict[str, _Heard]] = {}

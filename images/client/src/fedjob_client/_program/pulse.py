@@ -49,8 +49,11 @@ class Pulse:
             "Content-Length": "0",
             "Connection": "close",
         }
-        needs_tls = self._settings.tls is not None
-        self._routes = [self._route(url, headers) for url in urls if url.startswith("https://") or not needs_tls]
+        self._routes = []
+        for url in urls:
+            if url.startswith("https://") or self._settings.tls is None:
+                with suppress(ValueError):  # an invalid address, which the client's own requests report
+                    self._routes.append(self._route(url, headers))
         self._write_routes()
         self._keep_running()
 

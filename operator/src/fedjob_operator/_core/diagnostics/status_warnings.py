@@ -151,7 +151,7 @@ def _silence_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[
         return
     if lacking := sorted(absent - {contributor.client for contributor in record.contributors}):
         cause = f"round {record.round} went on without {_client_names(job, lacking)}, which gave no sign of life"
-        effect = "the model differs from that of an undisturbed job, and later rounds may lack silent clients too"
+        effect = "so may later rounds, and the model may differ from that of an undisturbed job"
         yield "ClientLeftOut", f"{cause}; {effect}"
 
 

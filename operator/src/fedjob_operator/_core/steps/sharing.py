@@ -121,5 +121,7 @@ def _serves(context: Context, worker: int) -> bool:
     pod = context.pods.clients.get(worker)
     if pod is None or pod.phase is not PodPhase.READY or not (context.state and context.state.takes_guests):
         return False
+    if worker in context.pods.left_out:
+        return False
     info = context.seen.infos.get(pod.incarnation)
     return info is None or (info.takes_guests and worker in context.pods.ready)
