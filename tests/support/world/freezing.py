@@ -23,7 +23,10 @@ from tests.support.world.world import Setting
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Freeze:
-    """The pod of a client stands still, just after its ``nth`` message whose path ends with ``after``."""
+    """The pod of a client stands still, just after its ``nth`` message whose path ends with ``after``.
+
+    Messages count from its first pulse on.
+    """
 
     client: int
     nth: int = 1
@@ -65,12 +68,16 @@ class Freezable:
         elif self._program.alive:
             effect()
 
+    def _note(self, path: str) -> None:
+        if self._pulse is not None:  # a client that freezes before its first pulse cannot be told from a busy one
+            self._sent(path)
+
     def serve(self, request: Request, reply: Reply) -> None:
         """Answer a request."""
 
         def answer(response: Response) -> None:
             reply(response)
-            self._sent(request.path)
+            self._note(request.path)
 
         def respond(response: Response) -> None:
             if self._program.alive:
@@ -85,7 +92,7 @@ class Freezable:
         """Send a request."""
         await self._thawed.wait()
         async with self._session.request(method, url, **options) as response:
-            self._sent(url)
+            self._note(url)
             await self._thawed.wait()
             yield response
 

@@ -106,7 +106,7 @@ def test_without_the_roll_call_a_party_that_froze_after_its_upload_would_hold_th
 @pytest.mark.parametrize(
     ("name", "freeze", "explanation"),
     [
-        ("masks", Freeze(client=VICTIM, after=routes.INFO_PATH, nth=2), SEALED),
+        ("masks", Freeze(client=VICTIM, after=routes.INFO_PATH), SEALED),
         ("waiting", Freeze(client=VICTIM, after=routes.STEP_PATH), "onSilence: LeaveOut"),
         ("too few reports", Freeze(client=VICTIM, after=routes.STEP_PATH), "2 clients would remain, and spec.round"),
         ("too few parties", Freeze(client=VICTIM, after=routes.STEP_PATH), "2 parties would remain, and minParties"),
@@ -201,7 +201,7 @@ def test_only_a_seal_makes_a_job_wait_for_a_party_that_freezes_at_any_moment(nam
     which, _ = prepared(name)
     counting, _ = played(which, Freeze(client=VICTIM, nth=0))
     left_out = 0
-    for nth in range(3, min(counting.messages, 24)):  # it has been heard after two messages
+    for nth in range(1, min(counting.messages, 22)):
         world, _ = played(which, Freeze(client=VICTIM, nth=nth))
         if has_waited(world):
             assert any(SEALED in entry.message for entry in world.named), (nth, world.named)
@@ -215,7 +215,7 @@ def test_a_job_survives_crashes_while_a_party_is_frozen(name, prepared):
     which, baseline = prepared(name)
     for seed in range(SCHEDULES):
         rng = Random(seed)
-        freeze = Freeze(client=VICTIM, nth=rng.randint(3, 20), seconds=rng.uniform(50, 200))
+        freeze = Freeze(client=VICTIM, nth=rng.randint(1, 18), seconds=rng.uniform(50, 200))
         world = FreezingWorld(which, seed, faults=many_crashes, freeze=freeze)
         outcome = world.run()
         assert outcome.status.phase is Phase.COMPLETE, (seed, outcome.status.message)

@@ -16,6 +16,7 @@ from hashlib import sha256
 from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._core.scheduling.leaving_out import with_verdicts
 from fedjob_operator._core.state.actions import DirectPulse
+from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_operator._core.state.sites import GONE, site_indices
@@ -26,6 +27,8 @@ from fedjob_protocol.aggregator_api import PulseView
 
 def follow_pulses(context: Context, step: Step) -> Step:
     """Return the step that also directs the pods' pulses, and has the silent clients in its status."""
+    if context.seen.members is None and has_external(context.job):  # the aggregator has yet to answer
+        return step
     known = {entry.client: entry for entry in context.status.clients.silent or ()}
     entries = []
     calls = []
