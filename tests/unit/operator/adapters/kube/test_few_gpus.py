@@ -183,7 +183,7 @@ def digests(seed, *nodes, evictions):
     return play(seed, scenario)[1]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (0, 1, 3))])
 def test_random_jobs_and_evictions_on_too_few_gpus_all_finish_with_their_digests(seed):
     crowded, gifts = digests(seed, 2, 2, evictions=8)
     assert gifts > 0
