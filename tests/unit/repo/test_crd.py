@@ -1,13 +1,14 @@
 """The generated CRD meets the requirements of the API server and of its readers."""
 
 import importlib
+import json
 
 import pytest
 
 from tests.support.repository import ROOT
 
 MAX_BYTES = 200 * 1024
-"""A client-side apply writes all of it into an annotation of at most 262,144 bytes."""
+"""A client-side apply writes all of it, as JSON without spaces, into an annotation of at most 262,144 bytes."""
 
 
 @pytest.fixture
@@ -32,7 +33,9 @@ def walk(path, node):
 
 
 def test_the_crd_is_small_enough_for_client_side_apply(crd):
-    assert len(crd.custom_resource_definition().encode()) < MAX_BYTES
+    text = json.dumps(crd.document(), separators=(",", ":"))
+    escapes = sum(text.count(character) for character in "<>&")  # kubectl writes each with six bytes
+    assert len(text) + 5 * escapes < MAX_BYTES
 
 
 def test_every_field_is_described(nodes):

@@ -9,6 +9,7 @@ from dataclasses import replace
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from fedjob_operator._api.resolve import evaluates_apart
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._core.decide import decide
@@ -62,6 +63,8 @@ def check_calls_match_stored_status(job, decision):
     current, term = job.status.current_round, job.status.term
     for action in decision.actions:
         match action:
+            case OpenRound() | StartTask() | WatchRound() if action.round != current.number:
+                check_is_head_start(job, decision, action)
             case OpenRound(spec=spec):
                 written = (term, current.number, current.attempt, current.resample)
                 assert (spec.term, action.round, spec.attempt, spec.resample) == written
@@ -76,6 +79,16 @@ def check_calls_match_stored_status(job, decision):
                 assert action.client in current.selected
             case WatchRound() | RecordEvaluation():
                 assert action.round == current.number
+
+
+def check_is_head_start(job, decision, action):
+    """Check that only the next round begins without an intent, during an evaluation, and that it cannot commit."""
+    assert action.round == job.status.current_round.number + 1
+    assert decision.status.rounds.committed == job.status.rounds.committed
+    assert evaluates_apart(job.spec)
+    if isinstance(action, OpenRound):
+        spec = action.spec
+        assert (spec.is_held, spec.term, spec.attempt, spec.base.round) == (True, job.status.term, 1, action.round - 1)
 
 
 def check_status_round_trips(decision):
