@@ -123,3 +123,14 @@ def test_the_number_of_modules_does_not_grow_with_the_clients(tmp_path):
     assert [*map(turns.clients.known_examples, range(1, 40))] == [*range(6, 45)]
     assert len(digests(updates(turns, base, {"vectorize": True}, number=2))) == 40
     assert len(MADE) == 1
+
+
+def test_guests_need_no_modules_of_their_own_and_give_the_same_updates(tmp_path):
+    config = a_host_config(Plain, hosts=40, data={"partition": None})
+    base, training, guests = initial_model(config), {"vectorize": True}, range(20, 40)
+    expected = digests(updates(process(config, tmp_path), base, training, clients=guests))
+    turns = process(config.model_copy(update={"hosts": 20, "stateless": True}))
+    updates(turns, base, training, clients=[0])
+    MADE.clear()
+    assert digests(updates(turns, base, training, clients=guests)) == expected
+    assert len(MADE) == 1

@@ -58,6 +58,10 @@ class Workspace:
         """Return the root of a client's mirror, or a link to it."""
         return Path(self.root, "clients", client)
 
+    def has_mirror(self, client: str) -> bool:
+        """Return whether `client_root` exists. A host asks in each turn, so this builds no ``Path``."""
+        return os.access(f"{self.root}/clients/{client}", os.F_OK)
+
     def mirror(self, root: Path) -> Mirror:
         """Return the mirror below a root, without creating it."""
         return Mirror(root.resolve(), Path(self.home), self.inputs)
@@ -73,6 +77,10 @@ class Workspace:
     def reader_mark(self, client: str) -> Path:
         """Return the file that exists once a client has read what another has written."""
         return Path(self.root, f"reader-{client}")
+
+    def is_reader(self, client: str) -> bool:
+        """Return whether `reader_mark` exists, as quickly as `has_mirror`."""
+        return os.access(f"{self.root}/reader-{client}", os.F_OK)
 
     def note(self, kind: str, path: str, text: str) -> None:
         """Add a note on a shared file: ``written`` with the writer, or ``read`` with a sentence."""

@@ -86,8 +86,8 @@ class _Folders:
     def _mirror_of(self, client: str) -> Mirror:
         if client == self._borrower and self._spare:
             return self._spare
-        if client not in self._mirrors and (root := self._workspace.client_root(client)).exists():
-            self._mirrors[client] = self._filled(root)  # it is from before a restart
+        if client not in self._mirrors and self._workspace.has_mirror(client):
+            self._mirrors[client] = self._filled(self._workspace.client_root(client))  # it is from before a restart
         if client in self._mirrors:
             return self._mirrors[client]
         if self._spare is None:
@@ -210,7 +210,7 @@ def has_read_shared_file() -> bool:
         return False
     watch = file_watch()
     assert watch.workspace is not None
-    return any(watch.workspace.reader_mark(name).exists() for name in {watch.client, watch.workspace.client})
+    return any(map(watch.workspace.is_reader, {watch.client, watch.workspace.client}))
 
 
 def _begin(workspace: Workspace, config: ClientConfig | None, state_dir: Path | None) -> None:

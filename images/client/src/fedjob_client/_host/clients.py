@@ -65,6 +65,8 @@ class HostedClients:
         preparation: Preparation | None = None,
     ) -> Result:
         """Call a function with one client's loaded job, and store its state. The function must not keep the job."""
+        if index not in self.indices and not self._cache.knows(index):
+            self.known_examples(index)  # counting shows whether the cached trainer fits a guest, without a new one
         resident = self._residents.get(index)
         create = partial(self._create, index, step)
         loaded = resident or self._loader.load(self._config_of(index), columns, create, step)

@@ -72,6 +72,10 @@ class TrainerCache:
             self._in_use = (fingerprint, trainer)
         return trainer
 
+    def knows(self, index: int) -> bool:
+        """Return whether it is known which trainer fits a client, or that none does."""
+        return index in self._fingerprints
+
     def note(self, index: int, fingerprint: bytes) -> None:
         """Record the fingerprint that a client's own trainer would have."""
         self._fingerprints[index] = fingerprint

@@ -90,7 +90,7 @@ class ReplayComparison:
     def check(self, *, moves_weights: bool) -> None:
         """Raise `SettingsError` if the replay differs, with the round's weights or with others near them."""
         self.layout.check_loaded(self.trainer.model)
-        self._judge(self._real())
+        self._judge(self._real(), self._replayed(has_moved_weights=False))
         if not moves_weights:
             return
         with self._moved_weights():
@@ -98,10 +98,9 @@ class ReplayComparison:
                 real = self._real()
             except (RuntimeError, ValueError):  # the weights may have a range, as a probability has
                 return
-            self._judge(real)
+            self._judge(real, self._replayed(has_moved_weights=True))
 
-    def _judge(self, real: _Outcome) -> None:
-        replayed = self._replayed()
+    def _judge(self, real: _Outcome, replayed: _Outcome) -> None:
         if replayed.equals(real):
             return
         # If a value of the batch was recorded as a constant, a second recording differs from the first.
@@ -133,17 +132,23 @@ class ReplayComparison:
                     metrics={name: float(value) for name, value in metrics.items() if name in program.metrics},
                 )
 
-    def _replayed(self) -> _Outcome:
+    def _replayed(self, *, has_moved_weights: bool) -> _Outcome:
         program = self.recording.program
         inputs: list[Any] = []
         described(self.batch, tensors=inputs)  # appends the batch's tensors
         inputs += [self.reach.tensors[number] for number in self.recording.constants]
-        with generators_restored(self.trainer.device), torch.no_grad():
-            inputs += [draw.ref.empty().copy_(draw.run()) for draw in program.draws]
-            state = [tensor.detach() for tensor in self.layout.tensors(self.trainer.model)]
-            written = {slot: state[slot].clone() for slot in self._written_slots()}
-            replay = Replay.of(program, self.layout.refs, is_wide=False, descends=False)
-            bound = replay.bind([written.get(slot, tensor) for slot, tensor in enumerate(state)])
+        if program.draws:
+            with generators_restored(self.trainer.device), torch.no_grad():
+                inputs += [draw.ref.empty().copy_(draw.run()) for draw in program.draws]
+        replay = Replay.of(program, self.layout.refs, is_wide=False, descends=False)
+        with torch.inference_mode():
+            if has_moved_weights or self._written_slots():
+                state = [tensor.detach() for tensor in self.layout.tensors(self.trainer.model)]
+                written = {slot: state[slot].clone() for slot in self._written_slots()}
+                bound = replay.bind([written.get(slot, tensor) for slot, tensor in enumerate(state)])
+            else:  # all clients of the round have the same weights
+                written = {}
+                bound = self.layout.bound_at_start(replay)
             gradients, tensors = replay.run(bound, list(map(block_of, inputs)), rate=0.0)
             computed = iter(map(float, tensors))
             metrics = {
@@ -154,9 +159,9 @@ class ReplayComparison:
         return _Outcome(gradients=shaped, written=written, metrics=metrics)
 
     def _written_slots(self) -> set[int]:
-        """Return the model's tensors that the step changes. They have the first slots, before the intermediates."""
-        model_slots = len(self.layout.refs)
-        return {slot for call in self.recording.program.calls for slot in call.written if slot < model_slots}
+        """Return the model's tensors that the step changes."""
+        replay = Replay.of(self.recording.program, self.layout.refs, is_wide=False, descends=False)
+        return replay.written_model_slots
 
     @contextmanager
     def _moved_weights(self) -> Iterator[None]:

@@ -15,6 +15,7 @@ import torch
 
 from fedjob_client._vectorize.torch.program import Ref
 from fedjob_client._vectorize.torch.refusals import refusal
+from fedjob_client._vectorize.torch.replay import Replay
 from fedjob_client.torch._tensors import _borrowed, tensors_of
 from fedjob_client.trainer import Params
 
@@ -65,6 +66,17 @@ class BlockLayout:
     @cached_property
     def _shaped(self) -> list[Any]:
         return [block.as_strided(ref.shape, ref.strides) for ref, block in zip(self.refs, self.start, strict=True)]
+
+    @cached_property
+    def _bound(self) -> dict[Replay, dict[int, Any]]:
+        return {}
+
+    def bound_at_start(self, replay: Replay) -> dict[int, Any]:
+        """Return `Replay.bind` for the round's model. The replay must not write to that."""
+        if replay not in self._bound:
+            self._bound.clear()  # batches of varying shapes would each add one
+            self._bound[replay] = replay.bind(self.start)
+        return self._bound[replay]
 
     def tensors(self, model: Any) -> list[Any]:
         """Return the tensor of each block in a client's module."""

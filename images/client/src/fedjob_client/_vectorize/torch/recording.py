@@ -114,8 +114,14 @@ class Library:
 def generators_restored(device: Any) -> Iterator[Any]:
     """Undo PyTorch's draws. Yields a function that returns the state of its generators."""
     gpus = [device] if device.type == "cuda" else []
-    with torch.random.fork_rng(gpus):
+    of_cpu = torch.default_generator.get_state()  # fork_rng takes several times as long
+    of_gpus = [torch.cuda.get_rng_state(gpu) for gpu in gpus]
+    try:
         yield lambda: [item.numpy().tobytes() for item in (torch.get_rng_state(), *map(torch.cuda.get_rng_state, gpus))]
+    finally:
+        torch.default_generator.set_state(of_cpu)
+        for gpu, state in zip(gpus, of_gpus, strict=True):
+            torch.cuda.set_rng_state(state, gpu)
 
 
 def step_of(trainer: Any, parameters: Sequence[Any], batch: Any) -> tuple[Sequence[Any], Any, Callable[[], Any]]:

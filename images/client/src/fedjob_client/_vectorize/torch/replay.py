@@ -24,6 +24,7 @@ _FAST_FORMS: Final = (
         for op in (
             *(aten.addmm.default, aten.mm.default, aten.bmm.default, aten.relu.default, aten.sum.dim_IntList),
             *(aten.mean.default, aten.argmax.default, aten.eq.Tensor, aten.mul.Tensor, aten.add.Tensor),
+            *(aten.sum.default, aten.ge.Scalar, aten.clamp.default, aten.div.Tensor),
             *(aten._log_softmax.default, aten._log_softmax_backward_data.default),  # noqa: SLF001
         )
     }
@@ -39,9 +40,8 @@ _Getter: TypeAlias = Callable[[dict[int, Any]], Any]
 
 class _Instruction(NamedTuple):
     function: Callable[..., Any]
-    args: list[Any]
-    getters: list[tuple[int, _Getter]]
-    """The position of each argument that has tensors, and the function that builds it from the blocks."""
+    args: _Getter
+    """Builds all positional arguments from the blocks."""
     named: dict[str, Any]
     named_getters: list[tuple[str, _Getter]]
     slot: int | None
@@ -64,13 +64,17 @@ class Replay:
         self._model_slots = len(state)
         calls, updates = _descending(program, state) if descends else (list(program.calls), [])
         written = {slot for call in calls for slot in call.written}
+        self.written_model_slots = {slot for slot in written if slot < len(state)}
+        """The model's tensors that a step changes. They have the first slots, before the intermediates."""
         self._inputs = [ref.slot for ref in program.inputs]
         self._overwritten_inputs = written.intersection([*self._inputs, *program.literals])
         self._whole = {ref for call in calls for ref in call.results if ref}
         """The tensors that are a whole block as it is stored, and so need no view."""
         self._whole |= {ref for ref in program.inputs if ref.is_contiguous}
         self._windows: dict[Ref, int] = {}
-        """The views of the model that `bind` creates. Their keys are -1, -2, ..., so that they collide with no slot."""
+        """The views of the model that `bind` creates. Their keys are negative, so that they collide with no slot."""
+        self._plain: dict[int, Any] = {}
+        """The arguments that are no tensors. They lie among the blocks, so that one lookup finds all of a call's."""
         # Constant tensors of ones, such as the one that starts the backward pass, are also created by `bind`.
         ones = [call for call in calls if call.op is aten.ones_like.default and _created(call).slot not in written]
         self._ones = [_created(call) for call in ones]
@@ -101,7 +105,7 @@ class Replay:
         """Create the tensors that all steps on a model's blocks share: views of the model, literals and ones."""
         blocks = dict(enumerate(state))
         lanes = (WIDTH,) if self._is_wide else ()
-        bound = {number: self._window(ref)(blocks) for ref, number in self._windows.items()}
+        bound = self._plain | {number: self._window(ref)(blocks) for ref, number in self._windows.items()}
         for slot, literal in self._program.literals.items():
             bound[slot] = literal.reshape(1, -1).repeat(WIDTH if self._is_wide else 1, 1)
         for ref in self._ones:
@@ -117,13 +121,10 @@ class Replay:
         for instruction in self._updates:
             instruction.named["alpha"] = -rate
         conformed = _conformed_wide if self._is_wide else _conformed
-        for function, template, getters, named, named_getters, slot, results, freed in self._instructions:
-            args = template.copy()
-            for position, getter in getters:
-                args[position] = getter(blocks)
+        for function, args, named, named_getters, slot, results, freed in self._instructions:
             if named_getters:
                 named = named | {name: getter(blocks) for name, getter in named_getters}  # noqa: PLW2901
-            output = function(*args, **named)
+            output = function(*args(blocks), **named)
             if slot is not None:
                 blocks[slot] = output
             elif results:
@@ -145,14 +146,15 @@ class Replay:
             function = _FAST_FORMS[call.op]
             if len(call.results) == 1 and call.results[0]:
                 result_slot = _created(call).slot
+        elif _only_converts(call):
+            function = torch.Tensor.to
         elif len(call.op._schema.returns) > 1:  # noqa: SLF001 - has no public name
             function = partial(_flattened, call.op)
         else:
             function = call.op
         return _Instruction(
             function=function,
-            args=list(call.args),
-            getters=[(position, self._getter(item)) for position, item in enumerate(call.args) if _has_ref(item)],
+            args=self._arguments(call.args),
             named=dict(call.named),
             named_getters=[(name, self._getter(item)) for name, item in call.named.items() if _has_ref(item)],
             slot=result_slot,
@@ -160,17 +162,33 @@ class Replay:
             freed=freed,
         )
 
+    def _arguments(self, values: Sequence[Any]) -> _Getter:
+        """Return a function that fetches all arguments of a call; in one lookup, unless one needs a new view."""
+        keys = [self._key(value) for value in values]
+        if len(keys) > 1 and None not in keys:
+            return itemgetter(*keys)
+        return self._getter(tuple(values)) if None in keys else lambda blocks: [blocks[key] for key in keys]
+
+    def _key(self, value: Any) -> int | None:
+        """Return where an argument is among the blocks of a running step; ``None`` if it has to be built."""
+        unused_key = -1 - len(self._windows) - len(self._plain)
+        if not _has_ref(value):
+            self._plain[unused_key] = value
+            return unused_key
+        if not isinstance(value, Ref):
+            return None
+        if value.slot < self._model_slots:
+            return self._windows.setdefault(value, unused_key)
+        return value.slot if value in self._whole else None
+
     def _getter(self, value: Any) -> _Getter:
         """Return a function that fetches an argument from the blocks of a running step."""
+        if (key := self._key(value)) is not None:
+            return itemgetter(key)
         if isinstance(value, tuple):
             getters = [self._getter(item) for item in value]
             return lambda blocks: [getter(blocks) for getter in getters]
-        if not isinstance(value, Ref):
-            return lambda _: value
-        if value.slot < self._model_slots:
-            key = self._windows.setdefault(value, -1 - len(self._windows))
-            return itemgetter(key)
-        return itemgetter(value.slot) if value in self._whole else self._window(value)
+        return self._window(value)
 
     def _window(self, ref: Ref) -> _Getter:
         slot = ref.slot
@@ -184,6 +202,13 @@ class Replay:
         if offset:
             return lambda blocks: (block := blocks[slot]).as_strided(shape, strides, block.storage_offset() + offset)
         return lambda blocks: blocks[slot].as_strided(shape, strides)
+
+
+def _only_converts(call: Call) -> bool:
+    """Return whether a call copies a tensor to another type, as ``Tensor.to`` does in half the time."""
+    if call.op is not aten._to_copy.default or call.named.keys() != {"dtype"}:  # noqa: SLF001 - the operation's name
+        return False
+    return bool(call.named["dtype"] != call.refs[0].dtype)
 
 
 def _flattened(op: Any, *args: Any, **named: Any) -> list[Any]:

@@ -66,6 +66,8 @@ class ClientSteps:
         self._gradient_slots: tuple[int, ...] | None = None
         self._is_indexed = False
         """True for a plain ``DataLoader`` over tensors, whose batches are cut without any code of the user."""
+        self._has_plain_rows = False
+        """True if its batches are also counted without any."""
         self._reach = Reach((), [], [])
         self._shelf: dict[Any, Recording] = {}
         self._constants: dict[int, Any] = {}
@@ -90,6 +92,8 @@ class ClientSteps:
         loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         size = trainer._fedjob_epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
         self._is_indexed = is_indexed(loader)
+        has_own_count = trainer._fedjob_has_own("count") or "count" in vars(trainer)  # noqa: SLF001
+        self._has_plain_rows = self._is_indexed and not has_own_count
         self._library.sampling.begin_training(trainer.context.index, config.round, self._certain_batches(loader))
         loader = with_checked_counts(loader, trainer, config.batch_size)
         most_epochs = config.local_steps or config.epochs  # each epoch has at least one step
@@ -126,8 +130,7 @@ class ClientSteps:
         _to_training(self._trainer.model)
         self._trained_rows = self._skipped_rows = 0
         sizes: list[int] = []
-        # The user's code between two steps may change what they read.
-        runs_user_code = not self._is_indexed or self._trainer._fedjob_has_own("count")  # noqa: SLF001
+        runs_user_code = not self._has_plain_rows  # between two steps, where it may change what they read
         for number, batch in enumerate(batches):
             step = self._batch(batch, epoch, may_have_changed=runs_user_code or number == 0)
             if step.program.is_skipped:
@@ -154,7 +157,7 @@ class ClientSteps:
     def _batch(self, batch: Any, epoch: int, *, may_have_changed: bool) -> Batch:
         trainer = self._trainer
         self._config.check_cancelled()
-        rows = trainer.count(batch)
+        rows = batch[0].shape[0] if self._has_plain_rows else trainer.count(batch)
         if not self._is_indexed:
             batch = copied(on_device(trainer.device, batch))
         elif trainer.device.type != "cpu":
