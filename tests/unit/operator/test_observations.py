@@ -147,7 +147,7 @@ def test_a_rejection_that_reveals_stale_state_triggers_a_refresh(kind, code, is_
 def test_an_accepted_task_is_recorded_with_its_full_scope():
     observations = knowing_state()
     observations.learn(TASK, TaskView(round=1, state=TaskState.FETCHING, term=1, attempt=1))
-    assert observations.look(PODS).accepted == {0: f"task/0/client-0-0/1/1/1/{BOOT}"}
+    assert observations.look(PODS).accepted == {0: f"task/0/client-0-0/1/1/1/{BOOT}/0"}
 
 
 def test_failures_in_a_row_are_counted_from_the_first():
