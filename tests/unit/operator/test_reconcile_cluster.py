@@ -155,7 +155,7 @@ async def test_a_finished_job_costs_nothing(stage):
 @within(playing, pods=READY)
 async def test_counter_updates_are_delayed_and_important_changes_are_written_at_once(stage):
     view = seen().round(0, reported=[]).view
-    stage.programs.answer("open/aggregator-0-0/0/1/1", view)
+    stage.programs.answer("open/aggregator-0-0/0/1/1/0", view)
     await settle()
     written = len(stage.store.written)
     done = view.model_copy(update={"reported": [0]})

@@ -210,12 +210,12 @@ async def test_a_hanging_call_does_not_block_the_loop(stage):
 @within(playing, pods=READY)
 async def test_an_operator_that_sees_a_higher_term_steps_down_and_restarts(stage):
     """Earlier observations may predate the other operator's writes; in-flight calls are cancelled."""
-    assert "open/aggregator-0-0/0/1/1" in stage.programs.called()
+    assert "open/aggregator-0-0/0/1/1/0" in stage.programs.called()
     stage.store.change(stage.status.model_copy(update={"term": 5}))
     stage.pods.views = READY[:-1]
     stage.reconciler.wake()
     await settle()
-    assert "open/aggregator-0-0/0/1/1" in stage.programs.cancelled
+    assert "open/aggregator-0-0/0/1/1/0" in stage.programs.cancelled
     assert stage.status.term == 5
     calls = len(stage.programs.calls)
     await asyncio.sleep(STAND_DOWN_SECONDS - 0.1)
@@ -381,11 +381,11 @@ async def test_a_finished_job_is_returned_as_it_is_once_nothing_is_left_to_relea
 
 @within(playing, pods=READY)
 async def test_cancelling_the_loop_cancels_running_actions(stage):
-    assert "open/aggregator-0-0/0/1/1" in stage.programs.called()
+    assert "open/aggregator-0-0/0/1/1/0" in stage.programs.called()
     stage.running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await stage.running
-    assert stage.programs.cancelled == ["open/aggregator-0-0/0/1/1"]
+    assert stage.programs.cancelled == ["open/aggregator-0-0/0/1/1/0"]
 
 
 @in_virtual_time

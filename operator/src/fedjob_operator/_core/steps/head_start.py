@@ -17,7 +17,6 @@ from typing import Final
 from fedjob_operator._api.resolve import client_privacy, evaluates_apart, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import IntentState
-from fedjob_operator._core.lifecycle.failures import too_few_left
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.adoption import adopted
@@ -39,7 +38,7 @@ def head_start(context: Context, record: RoundRecord) -> Context | None:
     if record.conclusion is not None or not _can_overlap(context):
         return None
     ahead = _with_status(context, adopted(context, record))
-    if completion(context.spec, ahead.status) or too_few_left(ahead):
+    if completion(context.spec, ahead.status):
         return None
     if _may_be_dropped(context) and not _leaves_no_trace(ahead):
         return None
