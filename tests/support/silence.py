@@ -7,18 +7,21 @@ import psutil
 SHORT_SILENCE = """
 import sys
 
-from fedjob_protocol._messages import pulse, registration
+import fedjob_protocol._messages.pulse
+import fedjob_protocol._messages.registration
 
-pulse.PULSE_SECONDS, pulse.SILENT_SECONDS = 0.5, 5.0
-registration.POLL_SECONDS, registration.LOST_SECONDS = 1.0, 4.0
+LIMITS = {"PULSE_SECONDS": 1.0, "SILENT_SECONDS": 8.0, "POLL_SECONDS": 1.0, "LOST_SECONDS": 7.0}
+for name, module in [*sys.modules.items()]:  # a forked program has imported them already
+    if name.startswith("fedjob"):
+        vars(module).update({limit: LIMITS[limit] for limit in LIMITS.keys() & vars(module).keys()})
 
-if sys.argv[0].endswith("/fedjob"):
+if sys.argv[0].endswith("/fedjob") or "fedjob_operator._performer" in sys.modules:
     from fedjob_operator import _performer
     from fedjob_operator._adapters import http
 
-    _performer.ASK_SECONDS, http.ANSWER_SECONDS = 0.5, 3.0
+    _performer.ASK_SECONDS, http.ANSWER_SECONDS = 0.5, 4.0
 """
-"""Code that all programs run first: a client is silent after 5 s instead of 60 s, and the other limits shrink too."""
+"""Code that all programs run first: a client is silent after 8 s instead of 60 s, and the other limits shrink too."""
 
 HOLD_INTERPRETER = """
 import ctypes

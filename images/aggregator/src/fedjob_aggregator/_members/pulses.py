@@ -17,7 +17,8 @@ from fedjob_protocol.aggregator_api import PulseView
 
 KEPT_RUNS: Final = 3
 """Runs of one client that are remembered. A pod that was replaced may still be sending."""
-LONGEST_STEP_SECONDS: Final = 1.5 * PULSE_SECONDS
+LONGEST_STEP: Final = 1.5
+"""The most that the time between two requests counts, in intervals between pulses."""
 
 
 @dataclass(slots=True)
@@ -30,7 +31,7 @@ class _Uptime:
     def advance(self, now: float) -> None:
         """Count a request that has arrived."""
         if self.last_request is not None:
-            self.seconds += min(now - self.last_request, LONGEST_STEP_SECONDS)
+            self.seconds += min(now - self.last_request, LONGEST_STEP * PULSE_SECONDS)
         self.last_request = now
 
 
