@@ -24,6 +24,10 @@ def allow_changing_roster(file):
     draft.replace(file)
 
 
+def has_published(heart, name):
+    return "ChangingRoster" in heart.hub.catalogue().sites[name].model_dump_json()
+
+
 def test_a_stopped_site_is_left_out_and_a_busy_one_stays_connected(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", running_first(tmp_path, SHORT_SILENCE + HOLD_INTERPRETER)["PYTHONPATH"])
     os.mkfifo(tmp_path / "interpreter-0")
@@ -33,6 +37,8 @@ def test_a_stopped_site_is_left_out_and_a_busy_one_stays_connected(tmp_path, mon
         for agent in heart.agents.values():
             allow_changing_roster(AgentFolder(agent.state).policy_file)
         confirm({name: heart.agents[name] for name in SITES})
+        for name, agent in heart.agents.items():
+            agent.wait_until(lambda name=name: has_published(heart, name), "its new policy at the hub")
         run = heart.run(training("frozen", rounds=1, members=SITES, minClients=3, roundPolicy=policy))
         run.wait_until((tmp_path / "interpreter-0.held").exists, "a trainer that holds the interpreter", 300)
         (member,) = [child.parent() for child in heart.agents[SITES[2]].children() if is_pulse(child)]

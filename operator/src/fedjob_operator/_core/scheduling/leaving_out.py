@@ -108,8 +108,10 @@ def _seal(context: Context, clients: range) -> str | None:
     is_committed = state is not None and state.committed is not None and state.committed.round >= stored.round
     if is_committed and stored.purpose is not Purpose.EVALUATION:
         return None
-    sums = (stored, *(stored.others or ()))  # a survey has several
-    if any(index in clients for each in sums if each.seal for index in each.clients):
+    sealed = [index for earlier in stored.others or () for index in earlier.clients]  # a survey has several sums
+    if stored.seal:
+        sealed += stored.clients
+    if any(index in clients for index in sealed):
         return f"it is in a sealed sum of round {stored.round}, and a second sum without it would show its input"
     return None
 

@@ -247,7 +247,8 @@ def _with_silence(status: FederatedJobStatus, message: str) -> str:
     entries = sorted(status.clients.silent or (), key=lambda entry: entry.left_out)
     if not entries or training_end(status) is not None:
         return message
-    note = "; ".join(filter(None, [entries[0].message, len(entries) > 1 and f"{len(entries) - 1} more are silent"]))
+    others = f"{len(entries) - 1} more silent" if len(entries) > 1 else None
+    note = "; ".join(filter(None, [entries[0].message, others]))
     return f"{message[: MAX_MESSAGE - len(note) - len('; ')]}; {note}"
 
 
