@@ -79,9 +79,13 @@ class _Folders:
             self._spare = None
         self._borrower = None
 
-    def is_owner(self, client: str) -> bool:
-        """Return whether a client has changed a mirror that it was lent."""
-        return self._mirrors.get(client, self._first) is not self._first
+    def files_of(self, client: str) -> set[Path]:
+        """Return the files that a client has made in a mirror that it was lent, by their paths outside it."""
+        mirror = self._mirrors.get(client, self._first)
+        if mirror is self._first:
+            return set()
+        # Owning a mirror proves nothing: a new file of the user's may have changed it during the loan.
+        return set(map(mirror.source, mirror.new_files())).difference(map(self._first.source, self._imported or ()))
 
     def _mirror_of(self, client: str) -> Mirror:
         if client == self._borrower and self._spare:
@@ -198,10 +202,13 @@ def end_turn() -> None:
             folders.take_back_spare()
 
 
-def has_own_folder(config: ClientConfig) -> bool:
-    """Return whether a client of a host has changed its working folder, in a turn that has ended."""
+def own_files(config: ClientConfig) -> set[Path]:
+    """Return the files that a client of a host has made in its working folder, in turns that have ended."""
     folders = _process().folders
-    return folders is not None and folders.is_owner(_name(config))
+    if folders is None:
+        return set()
+    with file_watch().paused(), folders.lock:
+        return folders.files_of(_name(config))
 
 
 def has_read_shared_file() -> bool:

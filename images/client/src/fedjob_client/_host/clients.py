@@ -9,10 +9,11 @@ here in one round.
 
 from collections.abc import Callable
 from functools import lru_cache, partial
+from pathlib import Path
 from typing import TypeVar
 
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._files.folders import has_own_folder
+from fedjob_client._files.folders import own_files
 from fedjob_client._lifecycle.blank_trainer import BlankTrainer
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import MAX_KNOWN_CLIENTS, TrainerLoader, trainer_class
@@ -52,8 +53,8 @@ class HostedClients:
         self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
         self._residents: dict[int, Loaded] = {}
         """Clients whose state is in no folder, or whose algorithm has a cache. A guest is never among them."""
-        self._has_files_of_start: bool | None = None
-        """True if the first client has written files when the process started, as a download does."""
+        self._files_of_start: dict[int, set[Path]] | None = None
+        """The files that the first client has made when the process started, as a download does."""
 
     def call(
         self,
@@ -102,12 +103,11 @@ class HostedClients:
 
     def _check_files(self, loaded: Loaded, step: Step | None) -> None:
         """Refuse the files of a stateless client, which another host would not have."""
-        has_files = has_own_folder(loaded.config)
-        if loaded.config.index == self.indices[0] and step is None and self._has_files_of_start is None:
-            self._has_files_of_start = has_files
-        is_excused = loaded.config.index == self.indices[0] and self._has_files_of_start
-        if has_files and step is not None and not is_excused:
-            raise not_stateless("writes files into its working folder", "write them to an absolute path")
+        files = own_files(loaded.config)
+        if self._files_of_start is None:
+            self._files_of_start = {} if step is not None else {loaded.config.index: files}
+        if step is not None and (written := files.difference(self._files_of_start.get(loaded.config.index, ()))):
+            raise not_stateless(f"writes {min(written).name} into its working folder", "use an absolute path")
 
     def _needs_own_trainer(self, index: int) -> bool:
         """Return whether no other client's trainer can stand in for this client's."""

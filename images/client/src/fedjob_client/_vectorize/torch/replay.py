@@ -164,10 +164,11 @@ class Replay:
 
     def _arguments(self, values: Sequence[Any]) -> _Getter:
         """Return a function that fetches all arguments of a call; in one lookup, unless one needs a new view."""
-        keys = [self._key(value) for value in values]
-        if len(keys) > 1 and None not in keys:
+        keys = [key for key in map(self._key, values) if key is not None]
+        if len(keys) == len(values) > 1:  # for one key, itemgetter returns no tuple
             return itemgetter(*keys)
-        return self._getter(tuple(values)) if None in keys else lambda blocks: [blocks[key] for key in keys]
+        getters = [self._getter(value) for value in values]
+        return lambda blocks: [getter(blocks) for getter in getters]
 
     def _key(self, value: Any) -> int | None:
         """Return where an argument is among the blocks of a running step; ``None`` if it has to be built."""
