@@ -58,7 +58,16 @@ _DEFAULT: Final[dict[str, Any]] = {
     },
 }
 """The job without a manifest: handwritten digits, which need no files."""
-_POD_FIELDS: Final = ("replicas", "maxReplicas", "clientsPerPod", "image", "gpus", "volumeClaimTemplates", "template")
+_POD_FIELDS: Final = (
+    "replicas",
+    "maxReplicas",
+    "clientsPerPod",
+    "stateless",
+    "image",
+    "gpus",
+    "volumeClaimTemplates",
+    "template",
+)
 """Fields of a group that are about clients which a job starts itself."""
 
 

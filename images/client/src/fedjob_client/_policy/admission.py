@@ -35,6 +35,8 @@ def permitted(site: SitePolicy, wanted: ClientConfig) -> ClientConfig:
     """
     if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
         raise RefusedError("trainers: a site only trains, and accepts neither trainerPath nor modelFile")
+    if wanted.stateless:  # the server must not decide whether a site stores its state
+        raise RefusedError("trainers: a site shares its rounds with no worker, and does not accept stateless")
     if problem := need_of_agent(site):  # the policy relies on a federation's agent, and there is none
         raise RefusedError(problem)
 

@@ -272,6 +272,7 @@ def test_every_field_that_matters_changes_the_description(site):
 
     unseen = {path.removeprefix("config.") for path, other in variations(analysis) if text(other) == text(analysis)}
     in_heading, refused = {"job_uid", "job_name"}, {"role", "trainer_path", "model_file", "data.path", "hosts"}
+    refused.add("stateless")
     refused.add("training")  # unless it is that of the analysis
     places = {"index", "name", "group"}
     unused = {
