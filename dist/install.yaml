@@ -532,6 +532,14 @@ spec:
                       maximum: 10000
                       minimum: 0
                       type: integer
+                    stateless:
+                      description: 'Declares that the trainer keeps nothing between
+                        rounds, and that each worker can read the data of all clients
+                        of the group. The workers then share each round''s clients
+                        evenly. Immutable. Default: true for built-in models, unless
+                        the template has volumes or init containers, or the job ties
+                        clients to their pods.'
+                      type: boolean
                     template:
                       description: 'PodTemplateSpec, merged strategically over the
                         generated one; the container is called `client`. May be changed
@@ -552,6 +560,29 @@ spec:
                       maxLength: 253
                       pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$|^([A-Za-z0-9_][-A-Za-z0-9_.]*/)*[A-Za-z0-9_][-A-Za-z0-9_.]*\.py$
                       type: string
+                    training:
+                      description: 'The amount of training of this group''s clients
+                        in one round, so that faster clients need not wait for slower
+                        ones. Immutable. Default: as in `spec.training`.'
+                      properties:
+                        batchSize:
+                          description: 'Examples per step. Default: as in `spec.training`.'
+                          maximum: 10000000
+                          minimum: 1
+                          type: integer
+                        epochs:
+                          description: 'Passes over the client''s data in one round,
+                            in place of localSteps. Default: as in `spec.training`.'
+                          maximum: 1000000
+                          minimum: 1
+                          type: integer
+                        localSteps:
+                          description: 'Steps of the optimizer in one round, in place
+                            of epochs. Default: as in `spec.training`.'
+                          maximum: 1000000
+                          minimum: 1
+                          type: integer
+                      type: object
                     volumeClaimTemplates:
                       default: []
                       description: 'PersistentVolumeClaims created for each pod and
@@ -624,6 +655,28 @@ spec:
                     reason: FieldValueInvalid
                     rule: '!has(self.clientsPerPod) || self.clientsPerPod == 1 ||
                       !(has(self.trainer) && !self.trainer.contains('':''))'
+                  - fieldPath: .training.localSteps
+                    message: takes the place of epochs; remove one of them
+                    reason: FieldValueInvalid
+                    rule: '!has(self.training) || !has(self.training.localSteps) ||
+                      !has(self.training.epochs)'
+                  - fieldPath: .external
+                    message: 'does not fit a stateless group, since each member has
+                      its data at its own site; remove stateless: true'
+                    reason: FieldValueForbidden
+                    rule: '!(has(self.external)) || !(has(self.stateless) && self.stateless)'
+                  - fieldPath: .trainer
+                    message: 'does not fit a stateless group, since a script has one
+                      client in each process; remove stateless: true'
+                    reason: FieldValueForbidden
+                    rule: '!((has(self.trainer) && !self.trainer.contains('':'')))
+                      || !(has(self.stateless) && self.stateless)'
+                  - fieldPath: .volumeClaimTemplates
+                    message: 'does not fit a stateless group, since each pod has files
+                      of its own; remove stateless: true'
+                    reason: FieldValueForbidden
+                    rule: '!(self.volumeClaimTemplates.size() > 0) || !(has(self.stateless)
+                      && self.stateless)'
                 maxItems: 64
                 minItems: 1
                 type: array
@@ -1518,6 +1571,15 @@ spec:
                     - Wait
                     - Fail
                     type: string
+                  onSilence:
+                    description: 'Action when a participant gives no sign of life:
+                      Wait (until the deadline) or LeaveOut (go on without it, if
+                      minReports and the sites allow that, which changes the model).
+                      Immutable. Default Wait.'
+                    enum:
+                    - Wait
+                    - LeaveOut
+                    type: string
                   overSelect:
                     anyOf:
                     - type: integer
@@ -2154,6 +2216,26 @@ spec:
                 self.roundPolicy.clientsPerRound.size() - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0,
                 self.roundPolicy.clientsPerRound.size() - 1)) * n + 99) / 100)) :
                 n].all(w, self.roundPolicy.minReports <= w))'
+            - fieldPath: .roundPolicy.onSilence
+              message: is LeaveOut, but the job needs all its clients; set roundPolicy.minReports
+                and minClients to fewer, which a project does not allow
+              reason: FieldValueInvalid
+              rule: 'self.roundPolicy.?onSilence.orValue('''') != ''LeaveOut'' ||
+                (!self.clientGroups.exists(g, has(g.external) && has(g.external.project))
+                && (!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
+                || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
+                g.external.members.size()].max() : has(g.maxReplicas) && (!has(g.replicas)
+                || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas) ?
+                g.replicas : 0).sum()].all(n, [has(self.roundPolicy.clientsPerRound)
+                ? (type(self.roundPolicy.clientsPerRound) == int ? int(self.roundPolicy.clientsPerRound)
+                : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
+                - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0,
+                self.roundPolicy.clientsPerRound.size() - 1)) * n + 99) / 100)) :
+                n].all(w, self.roundPolicy.?minReports.orValue(w) < n && (has(self.minClients)
+                ? self.minClients < n : w < n || !self.clientGroups.exists(g, has(g.external)
+                && has(g.external.federation)))))))'
             - fieldPath: .minClients
               message: is more than the number of clients
               reason: FieldValueInvalid
@@ -2188,6 +2270,37 @@ spec:
               message: needs spec.objective, which selects the metric
               reason: FieldValueInvalid
               rule: has(self.objective) || !has(self.stop) || !has(self.stop.patienceRounds)
+            - fieldPath: .model.exclude
+              message: 'does not fit a stateless group, since each client keeps layers
+                of its own; remove stateless: true'
+              reason: FieldValueForbidden
+              rule: '!(self.model.exclude.size() > 0) || !(self.clientGroups.exists(g,
+                has(g.stateless) && g.stateless))'
+            - fieldPath: .training.localBaseline
+              message: 'does not fit a stateless group, since each client keeps a
+                model of its own; remove stateless: true'
+              reason: FieldValueForbidden
+              rule: '!(has(self.training.localBaseline) && self.training.localBaseline)
+                || !(self.clientGroups.exists(g, has(g.stateless) && g.stateless))'
+            - fieldPath: .clientPods
+              message: 'does not fit a stateless group, since only the workers of
+                selected clients exist with PerRound; remove stateless: true'
+              reason: FieldValueForbidden
+              rule: '!(self.clientPods == ''PerRound'') || !(self.clientGroups.exists(g,
+                has(g.stateless) && g.stateless))'
+            - fieldPath: .privacy.secureAggregation
+              message: 'does not fit a stateless group, since each pod is a party
+                with fixed clients; remove stateless: true'
+              reason: FieldValueForbidden
+              rule: '!(has(self.privacy) && has(self.privacy.secureAggregation)) ||
+                !(self.clientGroups.exists(g, has(g.stateless) && g.stateless))'
+            - fieldPath: .privacy.differential.unit
+              message: 'does not fit a stateless group, since each client keeps a
+                ledger of its budget with Record; remove stateless: true'
+              reason: FieldValueForbidden
+              rule: '!(has(self.privacy) && has(self.privacy.differential) && self.privacy.differential.unit
+                == ''Record'') || !(self.clientGroups.exists(g, has(g.stateless) &&
+                g.stateless))'
           status:
             description: Observed state of the job.
             properties:
@@ -2343,6 +2456,42 @@ spec:
                       - index
                       - generation
                       - firstOrdinal
+                      type: object
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  silent:
+                    description: Clients that give no sign of life, by index.
+                    items:
+                      description: A client that gives no sign of life.
+                      properties:
+                        client:
+                          description: Index of the client. A worker is listed with
+                            its first client.
+                          maximum: 9999
+                          minimum: 0
+                          type: integer
+                        leftOut:
+                          description: True while the job goes on without it.
+                          type: boolean
+                        message:
+                          description: The client's name, why the job does not leave
+                            it out, and the remedy.
+                          maxLength: 512
+                          type: string
+                        run:
+                          description: Fingerprint of its process. The entry ends
+                            when another one takes its place.
+                          maxLength: 16
+                          type: string
+                        since:
+                          description: Time of its last sign of life.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                      required:
+                      - client
+                      - since
                       type: object
                     maxItems: 10000
                     type: array
@@ -2554,6 +2703,34 @@ spec:
                     format: date-time
                     maxLength: 64
                     type: string
+                  guests:
+                    description: 'In stateless groups: the participants that train
+                      at another worker than their own.'
+                    items:
+                      description: Participants that a worker trains for other workers
+                        of its group.
+                      properties:
+                        clients:
+                          description: Indices of the participants, ascending.
+                          items:
+                            maximum: 9999
+                            minimum: 0
+                            type: integer
+                          maxItems: 10000
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        worker:
+                          description: Index of the worker's first client.
+                          maximum: 9999
+                          minimum: 0
+                          type: integer
+                      required:
+                      - worker
+                      - clients
+                      type: object
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
                   maxWeight:
                     description: Maximum weight of an update in examples; unset if
                       there is no limit.
@@ -2924,6 +3101,77 @@ spec:
                 - name
                 - sites
                 type: object
+              givingWay:
+                description: Set once the job has taken part in a trial, in which
+                  jobs that lack GPUs give way to one of them.
+                properties:
+                  continuedAt:
+                    description: Time at which the job last went on after giving way.
+                      Time limits count from here at the earliest.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  failedTrials:
+                    description: Set if other jobs have given way in vain; unset once
+                      the job has its GPUs.
+                    properties:
+                      count:
+                        description: Number of such trials in a row.
+                        maximum: 9007199254740991
+                        minimum: 0
+                        type: integer
+                      gpus:
+                        description: Most GPUs that the job held and was offered.
+                          With more, it gets another trial at once.
+                        maximum: 9007199254740991
+                        minimum: 0
+                        type: integer
+                      retryAt:
+                        description: Earliest time of another trial with no more GPUs.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - count
+                    - gpus
+                    - retryAt
+                    type: object
+                  isResting:
+                    description: True from the release of the job's GPUs until it
+                      has enough again. Its round waits, and uses no attempts.
+                    type: boolean
+                  trial:
+                    description: The current trial.
+                    properties:
+                      gpus:
+                        description: 'Giving: the GPUs that the job releases. Receiving:
+                          those that it holds and is offered.'
+                        maximum: 9007199254740991
+                        minimum: 0
+                        type: integer
+                      role:
+                        description: Giving (the job has no pending pods with GPUs)
+                          or Receiving (other jobs give way to it).
+                        enum:
+                        - Giving
+                        - Receiving
+                        type: string
+                      since:
+                        description: Time at which the job took this role.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                      until:
+                        description: Latest end of the trial.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - role
+                    - since
+                    - until
+                    type: object
+                type: object
               gpus:
                 description: Number of GPUs; unset if none are requested.
                 properties:
@@ -3224,6 +3472,11 @@ spec:
                 - round
                 - digest
                 type: object
+              participation:
+                description: Each client's selections and misses, compressed, for
+                  the warning RarelyCounted.
+                maxLength: 110000
+                type: string
               phase:
                 description: Summary of the conditions in one word.
                 enum:
@@ -3888,6 +4141,70 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              utilization:
+                description: The share of the clients' time that went into training,
+                  and the largest cause of waiting.
+                properties:
+                  busy:
+                    description: Share of the time that went into training for committed
+                      updates; unset if that is unknown.
+                    maximum: 1
+                    minimum: 0
+                    type: number
+                  cause:
+                    description: The largest cause of waiting.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                    type: string
+                  rounds:
+                    description: Number of rounds in these figures.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  suspendedSeconds:
+                    description: The part of `status.suspendedSeconds` that these
+                      figures have allowed for.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  trainingSeconds:
+                    description: Seconds of that training, summed over the pods.
+                    maximum: 1000000000000000000
+                    minimum: 0
+                    type: number
+                  unknownRounds:
+                    description: Number of rounds that are left out, because a client
+                      did not report its time.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  waits:
+                    description: The other time by its cause, longest first.
+                    items:
+                      description: The time that one cause has taken from training.
+                      properties:
+                        cause:
+                          description: SlowerClients, NotSelected, DiscardedUpdates,
+                            Evaluation, Transfers, SecureAggregation, Aggregation,
+                            FailedAttempts or MissingPods.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                          type: string
+                        seconds:
+                          description: Seconds, summed over the pods.
+                          maximum: 1000000000000000000
+                          minimum: 0
+                          type: number
+                      required:
+                      - cause
+                      - seconds
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
               volume:
                 description: The volume of an earlier job, if this one continues it.
                 properties:
@@ -3985,8 +4302,9 @@ spec:
                         NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel,
                         OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer,
                         ScheduleNotKept, SharedFile, MetricNotFinite, CodeIncomplete,
-                        GpuUnused, UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept,
-                        SiteMissing, EditIgnored or Study.
+                        GpuUnused, RarelyCounted, ClientLeftOut, UpdateNotDelivered,
+                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
+                        EditIgnored or Study.
                       maxLength: 1024
                       type: string
                     round:
@@ -4082,6 +4400,13 @@ spec:
           rule: '[self.?spec.?roundPolicy.?onQuorumLoss] == [oldSelf.?spec.?roundPolicy.?onQuorumLoss]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
             !has(self.status.volume) && !has(self.status.completionTime))'
+        - fieldPath: .spec.roundPolicy.onSilence
+          message: cannot be changed once the job is accepted or has ended; create
+            a new job
+          reason: FieldValueForbidden
+          rule: '[self.?spec.?roundPolicy.?onSilence] == [oldSelf.?spec.?roundPolicy.?onSilence]
+            || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
+            !has(self.status.volume) && !has(self.status.completionTime))'
         - fieldPath: .spec.minClients
           message: cannot be changed once the job is accepted or has ended; create
             a new job
@@ -4133,6 +4458,11 @@ spec:
             g.?args)) ? ''args of a group cannot be changed once the job is accepted
             or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses)
             == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses
+            of a group cannot be changed once the job is accepted or has ended; create
+            a new job'' : !(self.spec.clientGroups.map(g, g.?training) == oldSelf.spec.clientGroups.map(g,
+            g.?training)) ? ''training of a group cannot be changed once the job is
+            accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless)) ? ''stateless
             of a group cannot be changed once the job is accepted or has ended; create
             a new job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
             g.?device)) ? ''device of a group cannot be changed once the job is accepted
@@ -4190,8 +4520,10 @@ spec:
             g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
             g.?trainer)) && (self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
             g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
-            g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?device) ==
-            oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
+            g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?training)
+            == oldSelf.spec.clientGroups.map(g, g.?training)) && (self.spec.clientGroups.map(g,
+            g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless)) && (self.spec.clientGroups.map(g,
+            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
             || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
             && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
             < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))

@@ -9,12 +9,11 @@ from contextlib import nullcontext
 from typing import Final
 from unittest.mock import patch
 
-from tests.support.world.gpu_cluster import GpuCluster
-
 from fedjob_operator._adapters import contenders
 from fedjob_operator._api.types import IntentState
 from tests.support.builders import a_job
 from tests.support.memory_network import MemoryLoop
+from tests.support.world.gpu_cluster import GpuCluster
 
 JOBS: Final = ("first", "second")
 GPUS: Final = 4
