@@ -2067,6 +2067,15 @@ spec:
                       - worker
                       - clients
                     x-kubernetes-list-type: atomic
+                  wereSilent:
+                    description: Indices of the pods and external clients that have been silent during this round, ascending.
+                    type: array
+                    maxItems: 10000
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    x-kubernetes-list-type: atomic
                   reported:
                     description: Number of verified reports.
                     type: integer
@@ -2699,7 +2708,7 @@ spec:
                       properties:
                         cause:
                           description: SlowerClients, NotSelected, DiscardedUpdates, Evaluation, Transfers, SecureAggregation,
-                            Aggregation, FailedAttempts or MissingPods.
+                            Aggregation, FailedAttempts, MissingPods or SilentClients.
                           type: string
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           minLength: 1

@@ -2876,6 +2876,16 @@ spec:
                     required:
                     - since
                     type: object
+                  wereSilent:
+                    description: Indices of the pods and external clients that have
+                      been silent during this round, ascending.
+                    items:
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - number
                 type: object
@@ -4187,7 +4197,7 @@ spec:
                         cause:
                           description: SlowerClients, NotSelected, DiscardedUpdates,
                             Evaluation, Transfers, SecureAggregation, Aggregation,
-                            FailedAttempts or MissingPods.
+                            FailedAttempts, MissingPods or SilentClients.
                           maxLength: 63
                           minLength: 1
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$

@@ -52,6 +52,10 @@ class Global(Fine):
         return VELOCITY["w"]
 
 
+class OnlyGlobal(Global):
+    calls = property(lambda self: 0, lambda self, value: None)
+
+
 class Counting(Fine):
     seen = 0
 
@@ -166,6 +170,12 @@ def test_each_step_has_the_threads_of_a_run(tmp_path):
 def test_a_single_client_is_not_checked(tmp_path):
     with pytest.warns(FedjobWarning, match=r"changes mine\.VELOCITY.* a restart loses"):
         assert "isolation" not in Job.from_yaml(write_job(tmp_path, "Global", replicas=1)).try_client()
+
+
+def test_state_in_a_global_fails_a_group_that_is_declared_stateless(tmp_path):
+    done = fedjob("try", write_job(tmp_path, "OnlyGlobal", stateless=True), cwd=tmp_path)
+    assert done.returncode == 1
+    assert "stateless: a training changes mine.VELOCITY" in done.stderr
 
 
 def digits(folder, clients, *, data=(), **spec):

@@ -22,7 +22,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.disruptions import with_disruptions
 from fedjob._results.models import best_round
-from fedjob._results.progress import client_list, rounded, seconds_left, slow_round, training_lines
+from fedjob._results.progress import client_list, recovery_line, rounded, seconds_left, slow_round, training_lines
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob._results.spelling import with_spelt_levels
@@ -30,7 +30,7 @@ from fedjob._results.utilization import utilization_lines
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
 from fedjob_operator._api.results import folder_text
-from fedjob_operator._api.status import Summary, training_end
+from fedjob_operator._api.status import FederatedJobStatus, Summary, training_end
 from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase, ResultsState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.local_baseline import baseline_line
@@ -304,6 +304,7 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         if row.committed_at:
             metrics = "".join(f", {metric.name} {rounded(metric.value)}" for metric in row.metrics)
             moments.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
+    moments += _recovery_moments(status)
     moments += _failure_moments(job, failures)
     for pod in status.ended_pods or ():
         title = program_title(job, pod.role, pod.index)
@@ -315,6 +316,14 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         moments.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
     moments += [moment for event in events if (moment := _event_moment(event)) and not _repeats_stop(job, event)]
     return sorted(moments, key=lambda moment: moment.at)
+
+
+def _recovery_moments(status: FederatedJobStatus) -> Iterator[Moment]:
+    """Yield the return to an earlier model, after the round whose model has diverged."""
+    recovery = status.divergence.recovery if status.divergence else None
+    for row in status.recent_rounds:
+        if recovery and row.number == recovery.round - 1 and row.committed_at:
+            yield Moment(at=row.committed_at, text=recovery_line(status) or "", is_warning=True)
 
 
 def _repeats_stop(job: FederatedJob, event: Document) -> bool:

@@ -66,7 +66,7 @@ class Proposal:
         times = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in self.seconds.items())
         lines = [
             f"the groups need unequal times to train a round: {times}",
-            "to let the faster ones train instead of waiting, set these values in a new job:",
+            "to let the faster ones train instead of waiting, add these lines to their groups in a new job:",
             "  clientGroups:",
         ]
         for name, training in self.training.items():

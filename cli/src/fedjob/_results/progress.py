@@ -5,6 +5,7 @@ each event is printed once. A *member* is an external client, which another orga
 with several clients.
 """
 
+import re
 import statistics
 from collections.abc import Sequence
 from datetime import datetime
@@ -65,8 +66,8 @@ def budget_parts(job: FederatedJob) -> list[str]:
 def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     """Return the other changes: the phase, the reason for waiting, lost clients, failed evaluations, a new leader."""
     status = job.status
-    known = _findings(before)
-    lines = [line for line in _findings(status) if line not in known]
+    known = {_without_tallies(line) for line in _findings(before)}
+    lines = [line for line in _findings(status) if _without_tallies(line) not in known]
     is_unusual = status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE
     if is_unusual and _has_news(job, before):
         lines.append(f"{status.phase}: {status.message}")
@@ -74,6 +75,8 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     newly_lost = set(status.clients.lost_indices) - set(before.clients.lost_indices)
     lines += _lost(job, sorted(newly_lost))
     lines += _silences(job, before)
+    if (recovery := recovery_line(status)) and not recovery_line(before):
+        lines.append(f"warning: {recovery}")
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
         for row in committed_rows(job, before)
@@ -92,6 +95,16 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
         else:  # a new aggregator, as after `fedjob resume`, always begins a new attempt
             lines.append(f"continuing with round {current.number}")
     return lines
+
+
+def recovery_line(status: FederatedJobStatus) -> str | None:
+    """Say that the job has gone back to an earlier model, if it has."""
+    recovery = status.divergence.recovery if status.divergence else None
+    if recovery is None:
+        return None
+    origin = f"round {recovery.round} starts from the model of round {recovery.base.round}"
+    rate = f"{recovery.learning_rate_factor:g} times spec.training.learningRate"
+    return f"the training has diverged, so {origin}, with {rate}"
 
 
 def _has_news(job: FederatedJob, before: FederatedJobStatus) -> bool:
@@ -176,6 +189,11 @@ def _findings(status: FederatedJobStatus) -> list[str]:
     if status.federation and status.federation.message:
         lines.append(f"warning: {status.federation.message}")
     return lines
+
+
+def _without_tallies(line: str) -> str:
+    """Remove the counts that a warning about rarely counted clients renews in each round."""
+    return re.sub(r" \(\d+ of \d+ rounds\)", "", line)
 
 
 def _has_few_members(job: FederatedJob) -> bool:

@@ -3,10 +3,13 @@
 from collections.abc import Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.resolve import evaluates_apart, evaluation_modes, has_on_demand_pods
 from fedjob_operator._api.stateless import binding, is_stateless
+from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_time import Activity
+from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.steps.head_start import trace_of_dropped_round
 from fedjob_operator._core.steps.hosts import has_hosts
 
 BUSY_ENOUGH: Final = 0.9
@@ -44,7 +47,11 @@ _CAUSES: Final[Mapping[str, tuple[str, str]]] = {
     ),
     Activity.MISSING_PODS: (
         "waiting for pods to start",
-        "See why in the timeline. To go on without them, lower `minClients` and `roundPolicy.minReports`.",
+        "See why in the timeline.",
+    ),
+    Activity.SILENT_CLIENTS: (
+        "clients that were frozen or cut off",
+        "Check their machines. With `roundPolicy.onSilence: LeaveOut`, a job waits for them only about a minute.",
     ),
 }
 """The words and the remedy for each cause of waiting."""
@@ -60,6 +67,8 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
     share = f"{use.busy:.0%} of the {'workers' if has_hosts(job.spec) else 'clients'}' time went into training"
     if use.unknown_rounds:
         share += f" in {use.rounds} of {use.rounds + use.unknown_rounds} rounds; unknown in the others"
+    if not is_finished(job.status):
+        share += f", up to round {job.status.rounds.committed}"
     total = use.training_seconds + sum(wait.seconds for wait in use.waits)
     if not use.waits or not total:
         return [("busy", share)]
@@ -70,7 +79,9 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
 
 
 def _special_remedy(job: FederatedJob, cause: str) -> str | None:
-    """Return the remedy for a job with workers or with on-demand pods, if it has its own."""
+    """Return the remedy that depends on a job's evaluation, workers or on-demand pods, if there is one."""
+    if cause == Activity.EVALUATION:
+        return _evaluation_remedy(job)
     if cause == Activity.MISSING_PODS and has_on_demand_pods(job.spec):
         return f"Keep the pods with `clientPods: PerJob`, or {_LONGER}."
     if cause not in (Activity.SLOWER_CLIENTS, Activity.NOT_SELECTED) or not has_hosts(job.spec):
@@ -78,4 +89,15 @@ def _special_remedy(job: FederatedJob, cause: str) -> str | None:
     fewer_workers = "raise `clientsPerPod` or `roundPolicy.clientsPerRound`, so that each worker has several in a round"
     if all(is_stateless(job.spec, group) or binding(job.spec, group) for group in job.spec.client_groups):
         return f"To even out the clients, {fewer_workers}."
-    return f"If the clients keep no state, set `clientGroups[].stateless: true`. Otherwise {fewer_workers}."
+    declare = "set `clientGroups[].stateless: true`, and run `fedjob check`"
+    return f"If the clients keep no state, {declare}. Otherwise {fewer_workers}."
+
+
+def _evaluation_remedy(job: FederatedJob) -> str | None:
+    """Say how a job's clients could train during an evaluation; ``None`` if they do, or cannot."""
+    _, usual = _CAUSES[Activity.EVALUATION]
+    if EvaluationMode.CLIENTS in evaluation_modes(job.spec) and not has_on_demand_pods(job.spec):
+        return f"{usual} With `evaluation.modes: [Evaluator]` and data for that, clients can train meanwhile."
+    if evaluates_apart(job.spec) and job.spec.objective and (trace := trace_of_dropped_round(job)):
+        return f"{usual} The clients cannot train meanwhile, since the job has both an `objective` and {trace}."
+    return None

@@ -6,7 +6,7 @@ Pydantic's errors describe Python types; here they become messages for users.
 import difflib
 import json
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, get_args, get_origin
 
@@ -154,13 +154,21 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
         if is_job and (habit := habit_hint(path_of(location[:-1]), name)):
             return Problem(path_of(location), f"{UNKNOWN}; {habit}")
         hint = suggestion(name, _names_at(model, location[:-1]))
-        if not hint and spec is not None and (elsewhere := nearest_field(name, spec, "spec")):
+        if not hint and spec is not None and (elsewhere := _field_meant(name, model, location[:-1], spec)):
             hint = f"; did you mean {elsewhere}?"
         return Problem(path_of(location), UNKNOWN + hint)
     if location == ("metadata", "name") and details["type"] == "missing" and "generateName" in details["input"]:
         advice = "only `kubectl create` uses metadata.generateName, so give a name, as with --set metadata.name=NAME"
         return Problem(path_of(location), f"missing; {advice}")
     return Problem(path_of(location), _message(details))
+
+
+def _field_meant(name: str, model: type[BaseModel], location: Sequence[int | str], spec: type[BaseModel]) -> str | None:
+    """Return the path of a misplaced field. One of that name just below its place comes before any other."""
+    for part in _names_at(model, location):
+        if name in _names_at(model, (*location, part)):
+            return path_of((*location, part, name))
+    return nearest_field(name, spec, "spec")
 
 
 def _message(details: ErrorDetails) -> str:

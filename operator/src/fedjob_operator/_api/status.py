@@ -140,6 +140,8 @@ class CurrentRound(Answer):
     """Maximum weight of an update in examples; unset if there is no limit."""
     guests: tuple[Guests, ...] | None = Field(default=None, max_length=MAX_CLIENTS, exclude_if=is_absent)
     """In stateless groups: the participants that train at another worker than their own."""
+    were_silent: tuple[Index, ...] | None = Field(default=None, max_length=MAX_CLIENTS, exclude_if=is_absent)
+    """Indices of the pods and external clients that have been silent during this round, ascending."""
     reported: NumClients = 0
     """Number of verified reports."""
     turns: Turns | None = None

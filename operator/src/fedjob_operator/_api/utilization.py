@@ -20,7 +20,7 @@ class Wait(Answer):
 
     cause: Identifier
     """SlowerClients, NotSelected, DiscardedUpdates, Evaluation, Transfers, SecureAggregation, Aggregation,
-    FailedAttempts or MissingPods."""
+    FailedAttempts, MissingPods or SilentClients."""
     seconds: Seconds
     """Seconds, summed over the pods."""
 

@@ -94,6 +94,10 @@ def test_null_removes_a_field(load, override):
         ("spec.rounds=0", "spec.rounds: 0 is less than 1"),
         ("spec.round=5", 'spec.round: unknown field; did you mean "rounds"?'),
         ("spec.training.lr=5", 'spec.training.lr: unknown field; did you mean "learningRate"?'),
+        (
+            "spec.clientGroups[0].localSteps=5",
+            "spec.clientGroups[0].localSteps: unknown field; did you mean spec.clientGroups[0].training.localSteps?",
+        ),
         ("spec.epochs=5", "spec.epochs: unknown field; did you mean spec.training.epochs?"),
         ("spec.wibble=5", "spec.wibble: unknown field"),
         ("spec.rounds='3'", 'spec.rounds: "3" is not an integer'),

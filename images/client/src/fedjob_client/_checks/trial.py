@@ -179,6 +179,7 @@ if __name__ == "__main__":
         sys.exit(f"fedjob: {error}")
     except ClientError as error:
         tried = read_config(os.environ)
-        if tried is None or not is_script(tried.trainer):
+        is_our_finding = tried is not None and tried.stateless and error.__cause__ is None
+        if not is_our_finding and (tried is None or not is_script(tried.trainer)):
             raise
         sys.exit(f"fedjob: {error}")  # the script's process has printed its own traceback

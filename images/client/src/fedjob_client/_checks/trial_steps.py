@@ -190,8 +190,12 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_
     has_secret_noise = bool(job.config.privacy and job.config.privacy.differential)
     if not changed_globals or has_secret_noise:
         return None
+    finding = f"changes {shortened(changed_globals, MAX_LISTED)}, and gives another update when it is repeated"
+    if job.config.stateless:
+        effect = "so the model would depend on the workers"
+        raise SettingsError(f"stateless: a training {finding}, {effect}; remove `stateless` from the group")
     return (
-        f"a training changes {shortened(changed_globals, MAX_LISTED)}, and gives another update when it is repeated; "
+        f"a training {finding}; "
         "a restart loses globals and class attributes, so keep state in self, and draw random numbers from config.seed"
     )
 

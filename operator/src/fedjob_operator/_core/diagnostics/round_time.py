@@ -43,6 +43,7 @@ class Activity(StrEnum):
     AGGREGATION = "Aggregation"
     FAILED_ATTEMPTS = "FailedAttempts"
     MISSING_PODS = "MissingPods"
+    SILENT_CLIENTS = "SilentClients"
 
 
 Times = Mapping[Activity, float]
@@ -99,7 +100,15 @@ def round_times(context: Context, record: RoundRecord, previous_commit: datetime
     times[Activity.NOT_SELECTED] += num_idle * closed_at
     _add(times, gap, num_idle)
     _add(times, tail, num_idle)
+    if _were_silent(context, record):  # the silence has outlasted any other wait for a client
+        for cause in (Activity.SLOWER_CLIENTS, Activity.MISSING_PODS, Activity.FAILED_ATTEMPTS):
+            times[Activity.SILENT_CLIENTS] += times.pop(cause, 0.0)
     return times
+
+
+def _were_silent(context: Context, record: RoundRecord) -> tuple[int, ...]:
+    intent = _intent(context, record)
+    return (intent.were_silent if intent else None) or ()
 
 
 def _add(total: dict[Activity, float], times: Times, factor: float = 1.0) -> None:
@@ -122,6 +131,11 @@ def _lanes(context: Context, record: RoundRecord) -> dict[int, _Lane]:
         ready_at = (pod.since - record.started_at).total_seconds() if pod and pod.phase is PodPhase.READY else 0.0
         if 0 < ready_at < lane.reported_at:  # it was replaced during the attempt
             lane.absent = ready_at
+    silent = _were_silent(context, record)
+    usual = max((lane.trained for index, lane in lanes.items() if index not in silent), default=0.0)
+    for index in lanes.keys() & silent:  # a client's clock runs on while it is frozen
+        lanes[index].trained = min(lanes[index].trained, usual)
+        lanes[index].absent = lanes[index].reported_at
     reasons = {failure.client: failure.reason for failure in record.failed}
     for client in sorted(pod_of.keys() - reported):
         index = pod_of[client]
@@ -130,7 +144,7 @@ def _lanes(context: Context, record: RoundRecord) -> dict[int, _Lane]:
     for index in context.pods.left_out.difference(lanes):  # a silent pod keeps its resources
         pod = context.pods.clients.get(index)
         if pod and pod.index == index and _is_held(pod):
-            lanes[index].loss = Activity.MISSING_PODS
+            lanes[index].loss = Activity.SILENT_CLIENTS
     return lanes
 
 
@@ -237,9 +251,11 @@ def _between_rounds(context: Context, record: RoundRecord) -> Activity:
 def _gap(context: Context, record: RoundRecord, previous_commit: datetime, suspended: float) -> Times:
     """Return one pod's times from the previous commit to the opening, except while the job had no pods."""
     status = context.status
-    restarted_at = None if context.platform.has_containers else context.seen.began_at  # a local run ends its processes
+    began_anew = context.seen.began_at is not None and context.seen.began_at > previous_commit
+    if began_anew and not context.platform.has_containers:  # the start of a resumed run does not count either
+        return {}
     continued_at = status.giving_way.continued_at if status.giving_way else None
-    began_at = max(filter(None, (previous_commit, status.start_time, status.released_at, continued_at, restarted_at)))
+    began_at = max(filter(None, (previous_commit, status.start_time, status.released_at, continued_at)))
     seconds = max((record.started_at - began_at).total_seconds(), 0.0)
     if began_at == previous_commit:
         missing = min(_awaited_pods(context, record, previous_commit), seconds)

@@ -59,7 +59,7 @@ def _message(context: Context, entry: SilentClient, obstacle: str | None) -> str
     elif context.platform.has_containers:
         remedy = "check its node, or delete its pod"
     else:
-        remedy = "let its process continue, or kill it"
+        remedy = "let its process continue, or kill it with SIGKILL"
     found = f"{pod_title(context.job, entry.client)} has been silent since {entry.since:%Y-%m-%dT%H:%M:%SZ}"
     if obstacle is None:
         return f"{found}, and is left out until it speaks; {remedy}"

@@ -54,7 +54,17 @@ def follow_pulses(context: Context, step: Step) -> Step:
     if silent != step.status.clients.silent:
         clients = step.status.clients.model_copy(update={"silent": silent})
         step = replace(step, status=step.status.model_copy(update={"clients": clients}))
-    return step.acting(*calls)
+    awaited = {entry.client for entry in silent or () if not entry.left_out or entry.client not in known}
+    return _noted_in_round(step, awaited).acting(*calls)
+
+
+def _noted_in_round(step: Step, awaited: set[int]) -> Step:
+    """Let the current round remember the silent clients that held it up, since its record shows them only as slow."""
+    current = step.status.current_round
+    if current is None or awaited.issubset(current.were_silent or ()):
+        return step
+    current = current.model_copy(update={"were_silent": tuple(sorted(awaited.union(current.were_silent or ())))})
+    return replace(step, status=step.status.model_copy(update={"current_round": current}))
 
 
 def _running(context: Context) -> Iterator[PodView]:

@@ -17,6 +17,7 @@ from typing import Final
 from fedjob_operator._api.resolve import client_privacy, evaluates_apart, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import IntentState
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.adoption import adopted
@@ -40,7 +41,7 @@ def head_start(context: Context, record: RoundRecord) -> Context | None:
     ahead = _with_status(context, adopted(context, record))
     if completion(context.spec, ahead.status):
         return None
-    if _may_be_dropped(context) and not _leaves_no_trace(ahead):
+    if _may_be_dropped(context) and trace_of_dropped_round(ahead.job):
         return None
     status = intend(ahead, ahead.status).status
     can_open = status.current_round is not None and status.current_round.state is IntentState.OPEN
@@ -81,13 +82,14 @@ def _may_be_dropped(context: Context) -> bool:
     return context.spec.objective is not None or is_first
 
 
-def _leaves_no_trace(context: Context) -> bool:
-    """Return whether a training that is dropped is as if it had never been."""
-    spec = context.spec
-    if has_external(context.job):  # its update would have left a site
-        return False
-    if client_privacy(spec) is not None:  # it would have spent budget, or bound a party to its input
-        return False
-    if spec.model.exclude or spec.training.local_baseline:  # the clients' own models would be a round ahead
-        return False
-    return not any(warning.reason in _CANNOT_REPEAT for warning in context.status.warnings or ())
+def trace_of_dropped_round(job: FederatedJob) -> str | None:
+    """Return the part of a job in which a dropped training would leave a trace; ``None`` if it has none."""
+    spec = job.spec
+    if has_external(job):  # its update would have left a site
+        return "external clients"
+    if client_privacy(spec) is not None:  # it would have bound a party to its input, or spent budget
+        return "secure aggregation or differential privacy"
+    if spec.model.exclude or spec.training.local_baseline:  # they would be a round ahead
+        return "models that stay at the clients"
+    reasons = (warning.reason for warning in job.status.warnings or () if warning.reason in _CANNOT_REPEAT)
+    return next((f"the warning {reason}" for reason in reasons), None)

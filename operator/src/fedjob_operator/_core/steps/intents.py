@@ -84,9 +84,11 @@ def draw_attempt(
 ) -> FederatedJobStatus:
     """Return the status with a new attempt and new participants; ``resample`` counts the round's earlier selections."""
     selected = draw(context, round_number=number, resample=resample)
-    return _with_attempt(
-        context, status, CurrentRound(number=number, attempt=attempt, resample=resample, selected=selected)
+    were_silent = status.current_round.were_silent if status.current_round else None
+    current = CurrentRound(
+        number=number, attempt=attempt, resample=resample, selected=selected, were_silent=were_silent
     )
+    return _with_attempt(context, status, current)
 
 
 def repeat_attempt(

@@ -12,7 +12,7 @@ from fedjob_operator._api.guests import Guests
 from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.status import KeptVolume, RecentRound
 from fedjob_operator._api.utilization import Utilization
-from fedjob_operator._core.diagnostics.round_time import Activity
+from fedjob_operator._core.diagnostics.round_time import Activity, round_times
 from fedjob_operator._core.scheduling.pods import plan_pods
 from fedjob_operator._core.state.context import LOCAL, Context
 from fedjob_operator._core.steps.adoption import adopted
@@ -58,7 +58,7 @@ def test_fast_clients_wait_for_slower_ones():
     job = after(a_job().clients(4), UNEQUAL)
     assert (job.status.utilization.busy, job.status.utilization.cause) == (0.4688, "SlowerClients")
     busy, idle = utilization_lines(job)
-    assert busy == ("busy", "47% of the clients' time went into training")
+    assert busy == ("busy", "47% of the clients' time went into training, up to round 2")
     assert idle[1].startswith("53% went into waiting for slower clients.")
     assert "clientGroups[].training" in idle[1]
 
@@ -103,7 +103,27 @@ def test_a_silent_pod_that_is_left_out_is_missing():
     job = a_job().policy(minReports=2, onSilence="LeaveOut").accepted()
     silent = job.status.clients.model_copy(update={"silent": (SilentClient(client=2, since=at(0)),)})
     committed = timed({0: (10, 10), 1: (10, 10)})
-    assert seconds(job.with_status(clients=silent), committed) == {"Training": 20, "MissingPods": 10}
+    assert seconds(job.with_status(clients=silent), committed) == {"Training": 20, "SilentClients": 10}
+
+
+def test_a_client_that_was_frozen_for_a_while_is_not_taken_for_slow():
+    job = a_job().rounds(9).in_round(2, 0, 1, 2, were_silent=(2,)).build()
+    committed = timed({0: (10, 10), 1: (10, 10), 2: (100, 100)})
+    context = Context(job=job, seen=seen().ready(0, 1, 2).observed, now=at(300), platform=CLUSTER)
+    times = round_times(replace(context, pods=plan_pods(context)), committed, at(100), 0)
+    assert {cause: value for cause, value in times.items() if value} == {"Training": 30, "SilentClients": 270}
+
+
+@pytest.mark.parametrize(
+    ("job", "advice"),
+    [
+        (a_job().evaluated(modes=["Clients"]), "With `evaluation.modes: [Evaluator]`"),
+        (a_job().evaluated().objective().having(privacy=MASKED), "both an `objective` and secure aggregation"),
+    ],
+)
+def test_clients_that_wait_for_evaluations_are_told_why(job, advice):
+    _, (_, idle) = utilization_lines(after(job, timed(EQUAL, opened=110)))
+    assert advice in idle
 
 
 def test_all_wait_for_a_client_that_misses_the_deadline():
@@ -173,7 +193,7 @@ def test_the_time_in_which_another_job_had_the_gpus_does_not_count():
 def test_only_a_cluster_keeps_its_pods_while_nothing_runs_the_job():
     observed = seen().ready(0, 1, 2).with_observed(began_at=at(1098))
     committed = timed(EQUAL, opened=1100)
-    assert seconds(a_job(), committed, observed, platform=LOCAL) == {"Training": 30, "MissingPods": 6}
+    assert seconds(a_job(), committed, observed, platform=LOCAL) == {"Training": 30}
     assert seconds(a_job(), committed, observed) == {"Training": 30, "Aggregation": 3000}
 
 

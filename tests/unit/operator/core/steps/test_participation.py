@@ -11,7 +11,8 @@ from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.context import LOCAL, Context, PodPlan
 from fedjob_operator._core.steps.adoption import adopted
 from fedjob_operator._core.steps.participation import Tally, with_participation
-from tests.support.builders import EPOCH, a_job, record, seen
+from fedjob_protocol._codes.reasons import Reason
+from tests.support.builders import EPOCH, a_job, failure, record, seen
 
 RACE = a_job().clients(4).policy(clientsPerRound=3, overSelect=1)
 ALL = range(4)
@@ -32,6 +33,15 @@ def warnings(builder, rounds):
         status = with_participation(context, status, record(number, *counted, participants=list(selected)))
         found.append(status.warnings[0] if status.warnings else None)
     return found
+
+
+def test_a_silent_client_has_its_own_warning():
+    context = context_of(RACE)
+    status = context.status
+    for number in range(1, 13):
+        committed = record(number, 0, 1, 2, participants=list(ALL), failed=[failure(3, Reason.CLIENT_SILENT)])
+        status = with_participation(context, status, committed)
+    assert status.warnings is None
 
 
 def test_the_slowest_client_is_named_until_it_catches_up():
