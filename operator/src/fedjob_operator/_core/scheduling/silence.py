@@ -40,6 +40,8 @@ def follow_pulses(context: Context, step: Step) -> Step:
         since = pulse.silent_since if pulse else named_since
         if pod.relay is not None:
             is_silent = pod.phase is PodPhase.EXITED or pulse is None
+        elif pod.phase is PodPhase.STARTING:  # Kubernetes marks the pods of a silent node as not ready
+            is_silent = True
         elif context.state is None:
             is_silent = named_since is not None
         elif call := _direction(context, pod, since):
@@ -76,7 +78,7 @@ def _running(context: Context) -> Iterator[PodView]:
         pod = state.pod
         if pod is None or state.role is not PodRole.CLIENT or slot not in context.pods.slots or pod.index in gone:
             continue
-        if state.is_external or pod.phase is PodPhase.READY:
+        if state.is_external or pod.phase in (PodPhase.STARTING, PodPhase.READY):
             yield pod
 
 

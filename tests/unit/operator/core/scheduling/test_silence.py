@@ -74,3 +74,14 @@ def test_a_pod_without_a_pulse_is_named_only_if_it_does_not_answer_either():
     assert decided(job, there).status.clients.silent is None
     assert decided(job, there.answered(call, call.target)).status.clients.silent is None
     assert [entry.client for entry in decided(job, there.failing(call)).status.clients.silent] == [3]
+
+
+@pytest.mark.parametrize(("silent_since", "left_out"), [(at(0), [3]), (None, [])], ids=["silent node", "busy trainer"])
+def test_a_pod_that_is_no_longer_ready_is_left_out_only_if_its_pulse_has_stopped(silent_since, left_out):
+    job = a_job().clients(4).policy(**POLICY).in_round(1, 0, 1, 2, 3)
+    there = seen().aggregator(committed=0).ready(0, 1, 2).starting(3).round(1, "Open")
+    run = next(pod.incarnation for pod in there.observed.pods if pod.index == 3)
+    there = there.with_observed(pulses={(3, run): PulseView(client=3, run=run, silent_since=silent_since)})
+    job, decision = settled(job, there)
+    assert [entry.client for entry in job.status.clients.silent or ()] == left_out
+    assert [report.client for report in of_type(decision, ReportFailure)] == left_out
