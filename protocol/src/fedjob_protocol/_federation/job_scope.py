@@ -4,6 +4,8 @@ The operator derives it from the job's spec, and the hub, the federation's serve
 call it ``analysis``; its class is `JobScope`.
 """
 
+from typing import Annotated, Final
+
 from pydantic import Field
 
 from fedjob_protocol._federation.names import MAX_SITES, Label
@@ -11,7 +13,11 @@ from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
-from fedjob_protocol.wire import Message, Name, RoundNumber, Sha256Digest
+from fedjob_protocol.wire import Message, Name, RoundNumber, Sha256Digest, is_absent
+
+PINNED_IMAGE_PATTERN: Final = r"^[A-Za-z0-9][-A-Za-z0-9._:/]*@sha256:[0-9a-f]{64}$"
+PinnedImage = Annotated[str, Field(max_length=512, pattern=PINNED_IMAGE_PATTERN)]
+"""An image with its digest. A tag could come to name other code than a site has approved."""
 
 
 class JobScope(Message):
@@ -45,6 +51,10 @@ class JobScope(Message):
     """The digest of the archive that the sites import trainer and algorithm from."""
     init_from: Sha256Digest | None = None
     """The digest of the model that the job begins with."""
+    gpus: int | None = Field(default=None, ge=1, le=1024, exclude_if=is_absent)
+    """The GPUs that the job asks of each site. An older site refuses the field, and so the job."""
+    image: PinnedImage | None = Field(default=None, exclude_if=is_absent)
+    """The image of the sites' training pods; absent: each site's own. An older site refuses the field."""
 
     @property
     def digest(self) -> str:

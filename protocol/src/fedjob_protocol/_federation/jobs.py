@@ -10,7 +10,7 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_protocol.wire import Answer, Sha256Digest, ShortText
+from fedjob_protocol.wire import Answer, Name, Sha256Digest, ShortText, is_absent
 
 MAX_REPORT_BYTES: Final = 64 << 20
 """Largest file of a report that the hub keeps, and that an agent fetches."""
@@ -46,6 +46,19 @@ class Verdict(StrEnum):
     """The site was removed or has left; or it has another key than the job's secure sums need."""
 
 
+class PodWait(StrEnum):
+    """What a site's training pod waits for. These fixed words are all that the job learns of the site's cluster."""
+
+    QUEUE = "Queue"
+    """The site's queue or quota has not admitted it."""
+    GPU = "Gpu"
+    NODE = "Node"
+    """No node has room for it, or can mount its volumes."""
+    IMAGE = "Image"
+    START = "Start"
+    """It takes long to start, or to load the job."""
+
+
 class Decision(Answer):
     """A site's answer to a job. It depends on the rows only after the site has approved the job."""
 
@@ -57,6 +70,8 @@ class Decision(Answer):
     message: ShortText = ""
     has_results: bool = False
     """True once the site has stored all files of the complete job."""
+    waits_for: Name | None = Field(default=None, exclude_if=is_absent)
+    """With the verdict ``Approved``: a member of `PodWait`; a string, because a newer site may know more."""
 
 
 class JobFile(StrEnum):

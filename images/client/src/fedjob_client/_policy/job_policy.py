@@ -87,7 +87,8 @@ def _with_code(site: SitePolicy, mandate: Mandate) -> dict[str, Any]:
     check_takes_code(site)
     config = mandate.config
     code = outline(mandate.folder, digest, config)
-    code.check()
+    if mandate.pods is None:  # otherwise the libraries of the pod's image count, and the pod checks them
+        code.check()
     trainers = site.trainers
     if (entry := trainer_entry(config)) and code.has(config.trainer):
         trainers = (*trainers, entry)

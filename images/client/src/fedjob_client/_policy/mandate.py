@@ -11,6 +11,7 @@ from typing import Final
 
 from pydantic import Field
 
+from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client._policy.policy import SecureRule
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.names import Label
@@ -56,6 +57,8 @@ class Mandate(Message):
     policy: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
     """The digest of the policy that allows the job."""
     project: ProjectMandate | None = Field(default=None, exclude_if=is_absent)
+    pods: PodSettings | None = Field(default=None, exclude_if=is_absent)
+    """Set if the job trains in a pod of its own. The member then neither unpacks nor imports its code."""
 
     @property
     def config(self) -> ClientConfig:

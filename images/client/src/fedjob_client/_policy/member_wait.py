@@ -1,0 +1,37 @@
+"""The file in which a job's member tells the site's agent what its training pod waits for."""
+
+from pathlib import Path
+from typing import Final
+
+from fedjob_protocol._federation.jobs import PodWait
+from fedjob_protocol._runtime.system import retry_while_busy
+from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol.wire import Answer, Line
+
+WAIT_FILE: Final = "waiting.json"
+
+
+class MemberWait(Answer):
+    """Why a training pod does not work yet."""
+
+    cause: PodWait
+    """This alone goes to the hub."""
+    detail: Line = ""
+    """The cluster's own words, for the site's people."""
+
+
+def read_wait(job_folder: Path) -> MemberWait | None:
+    """Return what a job's pod waits for. The answer counts only while the job's member runs."""
+    try:
+        return MemberWait.model_validate_json(retry_while_busy((job_folder / WAIT_FILE).read_bytes))
+    except (OSError, ValueError):
+        return None
+
+
+def store_wait(job_folder: Path, wait: MemberWait | None) -> None:
+    """Store what a job's pod waits for, or that it does not wait; raise `OSError`."""
+    file = job_folder / WAIT_FILE
+    if wait is None:
+        file.unlink(missing_ok=True)
+    else:
+        write_durably(file, [wait.model_dump_json(by_alias=True).encode()])

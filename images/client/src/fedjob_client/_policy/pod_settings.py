@@ -1,0 +1,45 @@
+"""The settings of a site that trains each job in a pod of its own.
+
+The chart ``fedjob-site`` writes them to a file, which `PODS_VARIABLE` names. They are apart from the policy, since the
+cluster's administrator sets them, while the policy belongs to the steward of the data.
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from pydantic import Field, ValidationError
+
+from fedjob_client._datasets.parameters import describe
+from fedjob_client.errors import SettingsError
+from fedjob_protocol.wire import FreeForm, Message
+
+PODS_VARIABLE: Final = "FEDJOB_PODS"
+
+
+class PodSettings(Message):
+    """How a site runs its training pods, and what jobs may ask of them."""
+
+    image: str
+    """The image for jobs that name none."""
+    images: tuple[str, ...] = ()
+    """The images that jobs may name: a repository, one digest of it, or a prefix that ends with ``/``."""
+    max_gpus: int = Field(default=0, ge=0)
+    """The most GPUs of one pod."""
+    idle_seconds: float | None = Field(default=None, ge=0)
+    """The time without work after which a pod is deleted until the site's next turn; ``None`` keeps it."""
+    template: FreeForm = Field(default={})
+    """The template of the pods."""
+
+
+def read_pod_settings(environment: Mapping[str, str]) -> PodSettings | None:
+    """Return the settings; ``None`` at a site without pods. Raises `SettingsError`."""
+    file = environment.get(PODS_VARIABLE)
+    if not file:
+        return None
+    try:
+        return PodSettings.model_validate_json(Path(file).read_bytes())
+    except OSError as error:
+        raise SettingsError(f"{PODS_VARIABLE}: {file} cannot be read: {error.strerror}") from error
+    except ValidationError as error:
+        raise SettingsError(f"{PODS_VARIABLE}: {file}: {describe(error, PodSettings)}") from None
