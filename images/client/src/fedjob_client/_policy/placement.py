@@ -1,0 +1,101 @@
+"""Decide where a federation's job trains at a site: in a pod of its own, or in its member, beside the site's key.
+
+At a site with pods, submitted code and images never run beside the key. So a job that brings them is refused if no pod
+can serve it. The coordinator reads these refusals, so they name neither the site's images nor its files.
+"""
+
+import os
+import re
+from typing import Final
+
+from fedjob_client._datasets.database_urls import is_database_url
+from fedjob_client._policy.pod_settings import PodSettings, read_pod_settings
+from fedjob_client._policy.policy import SiteData, SitePolicy
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
+
+_PATH_PART: Final = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
+_REGISTRY: Final = r"[A-Za-z0-9][-A-Za-z0-9.]*(?::[0-9]+)?"
+_PINNED_IMAGE: Final = re.compile(
+    rf"(?P<repository>(?:{_REGISTRY}/)?{_PATH_PART}(?:/{_PATH_PART})*)"
+    r"(?::\w[-.\w]*)?"  # with a digest, a container runtime ignores the tag
+    r"@(?P<digest>sha256:[0-9a-f]{64})",
+    re.ASCII,
+)
+"""The grammar of image references, which has no part such as ``..`` that could lead out of an allowed prefix."""
+
+
+def pods_for(policy: SitePolicy, scope: JobScope) -> PodSettings | None:
+    """Return the settings of a job's pod; ``None`` if its member trains. Raises `RefusedError`."""
+    try:
+        settings = read_pod_settings(os.environ)
+    except SettingsError as error:
+        problem = "the site's settings for training pods are invalid"
+        raise RefusedError(f"pods: {problem}; ask the site to correct them") from error
+    return place(settings, policy, scope)
+
+
+def place(settings: PodSettings | None, policy: SitePolicy, scope: JobScope) -> PodSettings | None:
+    """Return ``settings`` if a job trains in a pod, and ``None`` if its member trains. Raises `RefusedError`."""
+    if settings is None:
+        if scope.image:
+            remedy = "remove image from the group, or leave this site out"
+            raise RefusedError(f"image: the site starts no training pods, so it cannot run an image; {remedy}")
+        return None
+    if obstacle := _obstacle_to_pod(policy, scope):
+        _check_needs_no_pod(scope, obstacle)
+        return None
+    if scope.image and not is_allowed_image(scope.image, settings.images):
+        remedy = "ask the site to allow it, or remove image from the group to use the site's own"
+        raise RefusedError(f"image: the site does not allow the job's image; {remedy}")
+    if scope.gpus and scope.gpus > settings.max_gpus:
+        problem = f"the job asks for {scope.gpus}, and the site allows at most {settings.max_gpus}"
+        raise RefusedError(f"gpus: {problem}; ask for fewer, or ask the site to allow more")
+    return settings
+
+
+def is_allowed_image(image: str, allowed: tuple[str, ...]) -> bool:
+    """Return whether a list of repositories, single digests and prefixes covers an image with its digest."""
+    found = _PINNED_IMAGE.fullmatch(image)
+    if found is None:
+        return False
+    repository = found["repository"]
+    for entry in allowed:
+        if pinned := _PINNED_IMAGE.fullmatch(entry):
+            if pinned.groups() == found.groups():
+                return True
+        elif entry == repository or (entry.endswith("/") and repository.startswith(entry)):
+            return True
+    return False
+
+
+def _obstacle_to_pod(policy: SitePolicy, scope: JobScope) -> str | None:
+    """Return what a training pod cannot do for a job, if anything."""
+    config = scope.config
+    if config.project:
+        return "serve a project"
+    if not config.traits.trains:
+        return "run an algorithm that does not train"
+    if config.traits.has_queries:
+        return "answer an algorithm's queries"
+    if scope.training.vectorize:
+        return "use training.vectorize"
+    if _needs_network(policy.data.get(config.data.name, SiteData())):
+        return f"read the site's data set {config.data.name}"
+    return None
+
+
+def _needs_network(entry: SiteData) -> bool:
+    """Return whether a data set is in a database or an object store."""
+    parameters = entry.model_extra or {}
+    paths = [entry.path, *map(parameters.get, TEST_PATHS)]
+    return any(is_database_url(path) or is_object_url(path) for path in paths if isinstance(path, str))
+
+
+def _check_needs_no_pod(scope: JobScope, obstacle: str) -> None:
+    """Raise `RefusedError` if a job has something that only a pod may run or hold."""
+    for field, value in (("code", scope.code), ("image", scope.image), ("gpus", scope.gpus)):
+        if value:
+            problem = f"at this site, a job with {field} runs in a training pod, which cannot {obstacle}"
+            raise RefusedError(f"{field}: {problem}; change that, or submit the job without {field}")
