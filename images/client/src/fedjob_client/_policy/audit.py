@@ -87,6 +87,10 @@ class Entry(BaseModel):
     """In a federation: the digest of the analysis that the site has approved, which is all that the job may ask."""
     code: str | None = None
     """The digest of the archive, if that analysis brings code."""
+    image: str | None = None
+    """The container image, with its digest, if that analysis names one."""
+    gpus: int | None = None
+    """The number of GPUs, if that analysis asks for any."""
     data: str | None = None
     """The job's name for the data set."""
     columns: list[str] | None = None

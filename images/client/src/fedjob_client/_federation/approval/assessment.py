@@ -24,6 +24,7 @@ from fedjob_client._policy.job_columns import visible_columns
 from fedjob_client._policy.job_policy import check_takes_code, under_mandate
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import read_refusal, refusal_basis
+from fedjob_client._policy.placement import pods_for
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.terms import site_terms
 from fedjob_client.errors import ClientError, RefusedError
@@ -51,7 +52,8 @@ def subject_of(analysis: JobScope) -> str:
     The keys with which a job has started stay valid only for this *subject*, so a hub cannot reuse them for another.
     """
     config = analysis.config.model_copy(update=dict.fromkeys(("epochs", "local_steps", "training", "group_training")))
-    return digest_of("subject", config, analysis.sites, analysis.code)
+    image = [analysis.image] if analysis.image else []  # without one, the digests of stored starts still match
+    return digest_of("subject", config, analysis.sites, analysis.code, *image)
 
 
 def assess(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyTrust) -> Assessment:
@@ -121,6 +123,8 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
         reason = "the job has ended at this site before, and its approval with it"
     elif assessment.mandate.analysis.code:
         reason = "a person has to approve its code"
+    elif assessment.mandate.analysis.image:
+        reason = "a person has to approve its image"
     elif assessment.mandate.project:
         reason = "a person has to approve the exception"
     else:
@@ -129,7 +133,7 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
 
 
 def _needs_person(mandate: Mandate, policy: SitePolicy) -> bool:
-    if mandate.analysis.code:
+    if mandate.analysis.code or mandate.analysis.image:
         return True
     if mandate.project:
         return mandate.project.is_exception
@@ -166,6 +170,7 @@ def if_approved(
         project=project,
     )
     try:
+        mandate = mandate.model_copy(update={"pods": pods_for(policy, analysis)})
         check_epochs(policy, analysis.training.epochs)
         check_steps(policy, analysis.training.local_steps)
         job_policy = under_mandate(policy, mandate)
