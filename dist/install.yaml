@@ -499,10 +499,11 @@ spec:
                           + ',')
                     gpus:
                       default: 0
-                      description: GPUs of each pod, as a limit of nvidia.com/gpu.
-                        With the Helm chart's `jobs.gpu.enabled`, they also select
-                        the image, the requests and the scratch space. May be changed
-                        before round 1, or while suspended. Default 0.
+                      description: 'GPUs of each pod, as a limit of nvidia.com/gpu.
+                        With the Helm chart''s `jobs.gpu.enabled`, they also select
+                        the image, the requests and the scratch space. In a federation:
+                        the GPUs at each site, which the sites approve. May be changed
+                        before round 1, or while suspended. Default 0.'
                       maximum: 64
                       minimum: 0
                       type: integer
@@ -510,7 +511,9 @@ spec:
                       description: 'Container image of the clients. May be changed
                         before round 1, or while the job is suspended. Default: the
                         image of the Helm chart that suits the job''s model, code
-                        and GPUs.'
+                        and GPUs. In a federation: the image of the sites'' training
+                        pods, as `NAME@sha256:DIGEST`, which they approve; by default
+                        each site''s own.'
                       maxLength: 1024
                       minLength: 1
                       type: string
@@ -613,14 +616,6 @@ spec:
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
                     rule: '!has(self.external) || !has(self.clientsPerPod)'
-                  - fieldPath: .image
-                    message: is not allowed for external groups
-                    reason: FieldValueForbidden
-                    rule: '!has(self.external) || !has(self.image)'
-                  - fieldPath: .gpus
-                    message: is not allowed for external groups
-                    reason: FieldValueForbidden
-                    rule: '!has(self.external) || self.gpus == 0'
                   - fieldPath: .volumeClaimTemplates
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
@@ -630,6 +625,26 @@ spec:
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
                     rule: '!has(self.external) || !has(self.template)'
+                  - fieldPath: .image
+                    message: is not allowed for external groups, except those of a
+                      federation without a project
+                    reason: FieldValueForbidden
+                    rule: '!has(self.external) || !has(self.image) || has(self.external.federation)
+                      && !has(self.external.project)'
+                  - fieldPath: .gpus
+                    message: is not allowed for external groups, except those of a
+                      federation without a project
+                    reason: FieldValueForbidden
+                    rule: '!has(self.external) || self.gpus == 0 || has(self.external.federation)
+                      && !has(self.external.project)'
+                  - fieldPath: .image
+                    message: must be NAME@sha256:DIGEST, since sites approve an image
+                      by its digest; `docker buildx imagetools inspect NAME:TAG` shows
+                      it
+                    reason: FieldValueInvalid
+                    rule: '!has(self.external) || !has(self.image) || !(has(self.external.federation)
+                      && !has(self.external.project)) || self.image.size() <= 512
+                      && self.image.matches(''^[A-Za-z0-9][-A-Za-z0-9._:/]*@sha256:[0-9a-f]{64}$'')'
                   - fieldPath: .maxReplicas
                     message: is less than replicas
                     reason: FieldValueInvalid

@@ -13,8 +13,10 @@ from typing import Any, Final
 from fedjob_operator._api.stateless import GROUP_BINDINGS, JOB_BINDINGS, Binding
 from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
+from fedjob_operator._validation.federation import NEEDS_DIGEST, ONLY_AT_SITES
 from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
 from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, ONLY_FOR_SCRIPTS
+from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._storage.object_urls import SCHEMES
@@ -183,12 +185,13 @@ _EXTERNAL_WITHOUT: Final = {
     "replicas": "!has(self.replicas)",
     "maxReplicas": "!has(self.maxReplicas)",
     "clientsPerPod": "!has(self.clientsPerPod)",
-    "image": "!has(self.image)",
-    "gpus": "self.gpus == 0",
     "volumeClaimTemplates": "self.volumeClaimTemplates.size() == 0",
     "template": "!has(self.template)",
 }
 """Pod settings, each with the expression that is true if it is unset."""
+_SITE_POD_WITHOUT: Final = {"image": "!has(self.image)", "gpus": "self.gpus == 0"}
+"""The same for the pod settings that the sites of a federation can approve."""
+_HAS_SITE_PODS: Final = "has(self.external.federation) && !has(self.external.project)"
 
 _CLIENT_GROUP: Final = (
     Validation(
@@ -205,6 +208,21 @@ _CLIENT_GROUP: Final = (
             reason=FORBIDDEN,
         )
         for name, absent in _EXTERNAL_WITHOUT.items()
+    ),
+    *(
+        Validation(
+            rule=f"!has(self.external) || {absent} || {_HAS_SITE_PODS}",
+            message=ONLY_AT_SITES,
+            field=f".{name}",
+            reason=FORBIDDEN,
+        )
+        for name, absent in _SITE_POD_WITHOUT.items()
+    ),
+    Validation(
+        rule=f"!has(self.external) || !has(self.image) || !({_HAS_SITE_PODS}) || "
+        f"self.image.size() <= {MAX_PINNED_IMAGE} && self.image.matches('{PINNED_IMAGE_PATTERN}')",
+        message=NEEDS_DIGEST,
+        field=".image",
     ),
     Validation(
         rule="has(self.external) || !has(self.replicas) || !has(self.maxReplicas) || self.replicas <= self.maxReplicas",

@@ -752,7 +752,9 @@ spec:
                       maximum: 10000
                     image:
                       description: 'Container image of the clients. May be changed before round 1, or while the job is suspended.
-                        Default: the image of the Helm chart that suits the job''s model, code and GPUs.'
+                        Default: the image of the Helm chart that suits the job''s model, code and GPUs. In a federation:
+                        the image of the sites'' training pods, as `NAME@sha256:DIGEST`, which they approve; by default each
+                        site''s own.'
                       type: string
                       minLength: 1
                       maxLength: 1024
@@ -814,9 +816,9 @@ spec:
                       - GPU
                       default: Auto
                     gpus:
-                      description: GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart's `jobs.gpu.enabled`,
-                        they also select the image, the requests and the scratch space. May be changed before round 1, or
-                        while suspended. Default 0.
+                      description: 'GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart''s `jobs.gpu.enabled`,
+                        they also select the image, the requests and the scratch space. In a federation: the GPUs at each
+                        site, which the sites approve. May be changed before round 1, or while suspended. Default 0.'
                       type: integer
                       minimum: 0
                       maximum: 64
@@ -1019,14 +1021,6 @@ spec:
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
                     fieldPath: .clientsPerPod
-                  - rule: '!has(self.external) || !has(self.image)'
-                    message: is not allowed for external groups
-                    reason: FieldValueForbidden
-                    fieldPath: .image
-                  - rule: '!has(self.external) || self.gpus == 0'
-                    message: is not allowed for external groups
-                    reason: FieldValueForbidden
-                    fieldPath: .gpus
                   - rule: '!has(self.external) || self.volumeClaimTemplates.size() == 0'
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
@@ -1035,6 +1029,20 @@ spec:
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
                     fieldPath: .template
+                  - rule: '!has(self.external) || !has(self.image) || has(self.external.federation) && !has(self.external.project)'
+                    message: is not allowed for external groups, except those of a federation without a project
+                    reason: FieldValueForbidden
+                    fieldPath: .image
+                  - rule: '!has(self.external) || self.gpus == 0 || has(self.external.federation) && !has(self.external.project)'
+                    message: is not allowed for external groups, except those of a federation without a project
+                    reason: FieldValueForbidden
+                    fieldPath: .gpus
+                  - rule: '!has(self.external) || !has(self.image) || !(has(self.external.federation) && !has(self.external.project))
+                      || self.image.size() <= 512 && self.image.matches(''^[A-Za-z0-9][-A-Za-z0-9._:/]*@sha256:[0-9a-f]{64}$'')'
+                    message: must be NAME@sha256:DIGEST, since sites approve an image by its digest; `docker buildx imagetools
+                      inspect NAME:TAG` shows it
+                    reason: FieldValueInvalid
+                    fieldPath: .image
                   - rule: has(self.external) || !has(self.replicas) || !has(self.maxReplicas) || self.replicas <= self.maxReplicas
                     message: is less than replicas
                     reason: FieldValueInvalid

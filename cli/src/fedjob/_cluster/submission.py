@@ -29,7 +29,7 @@ from fedjob._manifest.traits import probed
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator._adapters.kube.documents import JOBS
-from fedjob_operator._api.resolve import federation_of, yields_model
+from fedjob_operator._api.resolve import federation_of, project_of, yields_model
 from fedjob_operator._api.spec import CodeSpec, FederatedJobSpec
 from fedjob_operator._api.types import Document, Phase, as_object, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -194,8 +194,11 @@ def _warn_of_local_files(job: FederatedJob, home: Path) -> None:
 
 
 def _with_image(job: FederatedJob, image: str) -> FederatedJob:
+    """Return a job with an image for its own pods; in a job that has only sites, for their training pods."""
     document = dump(job)
     groups = [group for group in document["spec"]["clientGroups"] if "external" not in group]
+    if not groups and federation_of(job.spec) and not project_of(job.spec):
+        groups = document["spec"]["clientGroups"]
     if not groups:
         raise UsageError("all groups are external and have no image; set the evaluator's in spec.evaluation.template")
     for group in groups:

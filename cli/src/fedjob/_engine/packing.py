@@ -265,6 +265,8 @@ def _check_gpus(spec: FederatedJobSpec, machine: Machine) -> None:
     """Refuse to start clients that require more GPUs than there are; say what the others get."""
     available = len(machine.gpu_bytes)
     for index, group in enumerate(spec.client_groups):
+        if group.external:  # its GPUs are those of the sites
+            continue
         path = f"spec.clientGroups[{index}].gpus"
         if 0 < available < group.gpus and group.device is Device.GPU:
             message = f"{group.gpus}, but this machine has {available} of one type; lower it, or use device Auto"

@@ -249,7 +249,8 @@ class ClientGroup(Message):
     `fedjob run` chooses more if the machine is too small for one process per client."""
     image: Text | None = Field(default=None, min_length=1)
     """Container image of the clients. May be changed before round 1, or while the job is suspended. Default: the
-    image of the Helm chart that suits the job's model, code and GPUs."""
+    image of the Helm chart that suits the job's model, code and GPUs. In a federation: the image of the sites'
+    training pods, as `NAME@sha256:DIGEST`, which they approve; by default each site's own."""
     trainer: TrainerName | None = None
     """Your own trainer: a class as `package.module:Class`, or the relative path of a training script such as
     `train.py`. Immutable. Default: the built-in one for `spec.model.name`."""
@@ -270,7 +271,8 @@ class ClientGroup(Message):
     """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0
     """GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart's `jobs.gpu.enabled`, they also select the
-    image, the requests and the scratch space. May be changed before round 1, or while suspended. Default 0."""
+    image, the requests and the scratch space. In a federation: the GPUs at each site, which the sites approve. May be
+    changed before round 1, or while suspended. Default 0."""
     backoff_limit: Annotated[int, Whole(0, 1000)] = 3
     """How often a client's failed pod is replaced before the client counts as lost. With clientPods PerRound, the limit
     applies each time that the client is selected. Pods that are ended by their node or by the cluster do not count, and

@@ -36,8 +36,9 @@ def claims_devices(template: Mapping[str, Any] | None) -> bool:
 
 
 def has_gpus(job: FederatedJob) -> bool:
-    """Return whether any pod of a job has GPUs."""
-    return any(map(gpus_in, job.spec.client_groups)) or gpus_in(job.spec.evaluation) > 0
+    """Return whether any pod of a job has GPUs. Those of a federation's sites are in other clusters."""
+    groups = (group for group in job.spec.client_groups if group.external is None)
+    return any(map(gpus_in, groups)) or gpus_in(job.spec.evaluation) > 0
 
 
 def gpu_image(job: FederatedJob, group: ClientGroup, gpus: int) -> str | None:

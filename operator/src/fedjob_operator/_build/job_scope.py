@@ -1,9 +1,11 @@
 """Build the scope of a job: all that it may ask of the sites of its federation, which approve its digest.
 
 Stored and wire fields call the scope ``analysis``. It follows from the spec and from the pins: the number of rounds,
-and the digests of the code and the initial model. The reconcile loop builds it whenever one of them changes.
+the digests of the code and the initial model, and the sites' GPUs and image. The reconcile loop builds it whenever one
+of them changes, and the sites then have to approve it again.
 """
 
+from functools import partial
 from typing import NamedTuple
 
 from fedjob_operator._api import resolve
@@ -19,11 +21,13 @@ from fedjob_protocol._federation.job_scope import JobScope
 
 
 class Pins(NamedTuple):
-    """The parts of a scope that do not follow from the spec alone."""
+    """The parts of a scope that can change in an accepted job."""
 
     rounds: int
     code: str | None
     init_from: str | None
+    gpus: int | None = None
+    image: str | None = None
 
 
 def pins_of(job: FederatedJob, code: str | None = None, init_from: str | None = None) -> Pins | None:
@@ -38,17 +42,18 @@ def pins_of(job: FederatedJob, code: str | None = None, init_from: str | None = 
     # Fewer rounds than the approved ones need no new approval. Nor does an edit of a job that is complete.
     wanted_rounds = 0 if status.holds(ConditionType.COMPLETE) else spec.rounds
     rounds = max(wanted_rounds, federation.approved_rounds or 0)
+    pins = partial(Pins, rounds, gpus=group.gpus or None, image=group.image)
     if is_finished(status):  # the results belong to what was approved, whatever the files are now
-        return Pins(rounds, federation.code, federation.init_from)
+        return pins(federation.code, federation.init_from)
     is_on_cluster = status.images is not None
     if code is None and is_on_cluster and spec.code and group.name in spec.code.groups:
         code = spec.code.digest
     has_model = status.volume is not None or status.model is not None
     if spec.model.init_from is None or has_model:  # no initial model remains to be read
-        return Pins(rounds, code, federation.init_from)
+        return pins(code, federation.init_from)
     if status.origin:  # the checkpoint of another job
         init_from = status.origin.digest
-    return Pins(rounds, code, init_from) if init_from else None
+    return pins(code, init_from) if init_from else None
 
 
 def analysis_of(job: FederatedJob, pins: Pins) -> JobScope:

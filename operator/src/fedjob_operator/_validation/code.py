@@ -5,6 +5,7 @@ from typing import Final
 
 from fedjob_operator._api.code import algorithm_code, group_code, groups_with_code, needs_preparation
 from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.sources import PATH_RULE, leaves_folder, source_problems
@@ -55,7 +56,10 @@ def cluster_code_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield from _site_problems(spec)
     if needs_preparation(code) and not groups_with_code(spec) and not algorithm_code(spec):
         field = "spec.code.git" if code.git else "spec.code.requirements"
-        yield Problem(field, "is for pods with a trainer or an algorithm of yours, but the job has none; remove it")
+        message = "is for pods with a trainer or an algorithm of yours, but the job has none; remove it"
+        if federation_of(spec) and not code.git:
+            message = "cannot be installed at the sites; remove it, and name an image with the packages in the group"
+        yield Problem(field, message)
 
 
 def _site_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

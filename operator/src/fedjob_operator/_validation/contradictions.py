@@ -26,7 +26,7 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint
 from fedjob_operator._validation.code import code_contradictions
-from fedjob_operator._validation.federation import federation_contradictions
+from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
 from fedjob_operator._validation.group_training import group_training_contradictions
 from fedjob_operator._validation.parameters import parameter_problems
 from fedjob_operator._validation.privacy import privacy_contradictions
@@ -203,23 +203,20 @@ def _group_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 def _external_group_problems(path: str, group: ClientGroup) -> Iterator[Problem]:
     for name in _pod_settings(group):
         yield Problem(f"{path}.{name}", "is not allowed for external groups")
+    yield from site_pod_contradictions(path, group)
     members = group.external.members if group.external else ()
     if len(set(members)) < len(members):
         yield Problem(f"{path}.external.members", "a name is listed twice")
 
 
 def _pod_settings(group: ClientGroup) -> Iterator[str]:
-    """Yield the fields that a group sets for its pods."""
+    """Yield the fields that a group sets for pods that the job starts itself."""
     if group.replicas is not None:
         yield "replicas"
     if group.max_replicas is not None:
         yield "maxReplicas"
     if group.clients_per_pod is not None:
         yield "clientsPerPod"
-    if group.image is not None:
-        yield "image"
-    if group.gpus > 0:
-        yield "gpus"
     if group.volume_claim_templates:
         yield "volumeClaimTemplates"
     if group.template is not None:

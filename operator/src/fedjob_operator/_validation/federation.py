@@ -5,21 +5,33 @@ takes part. The spec names the federation in an external group, whose clients th
 run before a job is accepted.
 """
 
+import re
 from collections.abc import Iterator
+from typing import Final
 
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import (
+    algorithm_title,
     clients_per_round,
+    federation_group,
     federation_of,
     is_secure,
     min_clients,
     min_reports,
     project_of,
     sites_of,
+    traits,
 )
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
+
+ONLY_AT_SITES: Final = "is not allowed for external groups, except those of a federation without a project"
+NEEDS_DIGEST: Final = (
+    "must be NAME@sha256:DIGEST, since sites approve an image by its digest; "
+    "`docker buildx imagetools inspect NAME:TAG` shows it"
+)
 
 
 def federation_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -41,12 +53,26 @@ def federation_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield Problem("spec.clientGroups", f"{message}; invite the other clients to the federation")
 
 
+def site_pod_contradictions(path: str, group: ClientGroup) -> Iterator[Problem]:
+    """Yield an external group's ``image`` and ``gpus``, unless sites can approve them. The CRD says so in CEL, too."""
+    image = group.image
+    if group.external and group.external.federation and not group.external.project:
+        if image and not (len(image) <= MAX_PINNED_IMAGE and re.fullmatch(PINNED_IMAGE_PATTERN, image)):
+            yield Problem(f"{path}.image", NEEDS_DIGEST)
+        return
+    if image:
+        yield Problem(f"{path}.image", ONLY_AT_SITES)
+    if group.gpus:
+        yield Problem(f"{path}.gpus", ONLY_AT_SITES)
+
+
 def unapprovable(spec: FederatedJobSpec, *, on_cluster: bool) -> Iterator[Problem]:
     """Yield the settings that sites cannot approve, since their effect is unknown before the job starts."""
     if federation_of(spec) is None:
         return
     if project_of(spec):
         yield from _project_problems(spec)
+    yield from _image_problems(spec)
     trainer_modules = {group.trainer.partition(":")[0] for group in spec.client_groups if group.trainer}
     # Only a run that a Flower ServerApp directs has the model parameter "stage".
     has_server_app = FLOWER_PACKAGE in trainer_modules and "stage" in spec.model.parameters
@@ -57,6 +83,18 @@ def unapprovable(spec: FederatedJobSpec, *, on_cluster: bool) -> Iterator[Proble
     if on_cluster and starts_from_file:
         cause = "the sites of a federation approve the digest of the initial model, but the operator reads no files"
         yield Problem("spec.model.initFrom", f"{cause}; use federatedJob, or `fedjob run` with the file")
+
+
+def _image_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield an image for a job that no site runs in a training pod."""
+    group = federation_group(spec)
+    if group is None or group.image is None:
+        return
+    path = f"spec.clientGroups[{spec.client_groups.index(group)}].image"
+    if not traits(spec).trains or traits(spec).has_queries:
+        yield Problem(path, f"is for training pods, but sites run {algorithm_title(spec)} without one; remove it")
+    elif spec.training.vectorize:
+        yield Problem(path, "is for training pods, which cannot follow spec.training.vectorize; remove one of them")
 
 
 def _project_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

@@ -140,7 +140,7 @@ def local_notes(job: FederatedJob) -> list[Problem]:
 
 
 def _cluster_fields_of_group(group: ClientGroup) -> Iterator[str]:
-    if group.image:
+    if group.image and not group.external:  # the sites of a federation get theirs
         yield "image"
     if group.volume_claim_templates:
         yield "volumeClaimTemplates"

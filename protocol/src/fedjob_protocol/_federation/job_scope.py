@@ -16,7 +16,8 @@ from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import Message, Name, RoundNumber, Sha256Digest, is_absent
 
 PINNED_IMAGE_PATTERN: Final = r"^[A-Za-z0-9][-A-Za-z0-9._:/]*@sha256:[0-9a-f]{64}$"
-PinnedImage = Annotated[str, Field(max_length=512, pattern=PINNED_IMAGE_PATTERN)]
+MAX_PINNED_IMAGE: Final = 512
+PinnedImage = Annotated[str, Field(max_length=MAX_PINNED_IMAGE, pattern=PINNED_IMAGE_PATTERN)]
 """An image with its digest. A tag could come to name other code than a site has approved."""
 
 

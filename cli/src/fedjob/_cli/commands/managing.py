@@ -38,7 +38,12 @@ if TYPE_CHECKING:
     multiple=True,
     help="Also send the matching files from the folder of FILE. Can be repeated.",
 )
-@click.option("--image", metavar="NAME", help="Run the clients in this container image, with the trainer's files.")
+@click.option(
+    "--image",
+    metavar="NAME",
+    help="Run the clients in this container image, with the trainer's files. "
+    "If all are sites of a federation, give its digest.",
+)
 @click.option("--replace", is_flag=True, help="Delete a job of the same name first.")
 @click.option("--dry-run", is_flag=True, help="Let the cluster check the job, and list its files, but change nothing.")
 @click.option("--federation", metavar="NAME", help="Hand the job to `fedjob federation serve` on this machine instead.")

@@ -94,7 +94,7 @@ def _local_requests(context: Context) -> dict[PodSlot, int]:
     if context.platform.has_containers or all(group.gpus < 2 for group in context.spec.client_groups):
         return {}
     pods = wanted_pods(context.job).items()
-    return {(PodRole.CLIENT, index): group.gpus for index, (group, _) in pods if group.gpus > 1}
+    return {(PodRole.CLIENT, index): group.gpus for index, (group, _) in pods if group.gpus > 1 and not group.external}
 
 
 def _complaint(job: FederatedJob, answers: Mapping[PodSlot, ClientInfo], *, counts_cpu: bool) -> str | None:

@@ -142,9 +142,10 @@ def gpu_requests(context: Context) -> dict[PodSlot, int]:
     job = context.job
     if not context.platform.has_containers:
         return {}
-    gpus = {group.name: group.gpus or gpus_of(group.template) for group in job.spec.client_groups}
+    groups = (group for group in job.spec.client_groups if group.external is None)  # sites have their own GPUs
+    gpus = {group.name: group.gpus or gpus_of(group.template) for group in groups}
     clients = wanted_pods(job) if any(gpus.values()) else {}
-    requests = {(PodRole.CLIENT, index): gpus[group.name] for index, (group, _) in clients.items()}
+    requests = {(PodRole.CLIENT, index): gpus.get(group.name, 0) for index, (group, _) in clients.items()}
     if needs_evaluator(job):
         requests[EVALUATOR] = job.spec.evaluation.gpus or gpus_of(job.spec.evaluation.template)
     return {slot: count for slot, count in requests.items() if count}

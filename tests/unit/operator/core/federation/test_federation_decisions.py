@@ -9,7 +9,7 @@ from fedjob_operator._api.status import Divergence, FederatedJobStatus, KeptVolu
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import VolumeRecord, recorded_spec
-from fedjob_operator._build.job_scope import analysis_of, pins_of
+from fedjob_operator._build.job_scope import Pins, analysis_of, pins_of
 from fedjob_operator._core.state.actions import Announce, CreatePod, DeleteJob, ListSites
 from fedjob_operator._core.state.clients import external_groups, site_name
 from fedjob_operator._core.state.conditions import describe, finish
@@ -125,7 +125,7 @@ def test_code_and_initial_model_follow_from_the_resource_on_a_cluster():
     job = job.having(code=code).accepted().with_status(images=CLUSTER.images)
     assert pins_of(job.build()) is None
     job = job.with_status(origin=Origin(job="a", uid="a", round=1, digest=digest_of("model")))
-    assert pins_of(job.build()) == (2, None, digest_of("model"))
+    assert pins_of(job.build()) == Pins(2, None, digest_of("model"))
     assert pins_of(job.having(code=code | {"groups": ["sites"]}).build()).code == code["digest"]
 
 
