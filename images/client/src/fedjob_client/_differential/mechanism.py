@@ -58,7 +58,7 @@ class Mechanism:
         if config.local_steps:  # the operator refuses it too, but a site does not rely on that
             raise SettingsError("training.localSteps: differential privacy for records needs whole epochs; use epochs")
         self._settings = settings
-        self._examples = examples
+        self.examples = examples
         self._config = config
         self.sampling_rate, self.steps = record_steps(examples, config.batch_size, config.epochs)
         self.clip_norm = settings.clip_norm
@@ -74,13 +74,13 @@ class Mechanism:
         for epoch in range(1, config.epochs + 1):
             for _ in range(self.steps // config.epochs):
                 config.check_cancelled()
-                rows = poisson_batch(self._examples, self.sampling_rate, self._source)
+                rows = poisson_batch(self.examples, self.sampling_rate, self._source)
                 yield self._noisy_mean(clipped_sum(rows, self._limit))
             config.on_epoch(epoch, {})
 
     def variance(self, bound: float) -> float:
         """Return the largest variance of a noisy mean of values up to ``bound``, both in units of ``clipNorm``."""
-        size = min(self._config.batch_size, self._examples)
+        size = min(self._config.batch_size, self.examples)
         from_noise = (self._settings.noise_multiplier / size) ** 2
         from_sampling = (1 - self.sampling_rate) * bound**2 / size
         return from_noise + from_sampling
@@ -91,5 +91,5 @@ class Mechanism:
         sensitivity = grid_sensitivity(1.0, GRID_BITS, total.size)
         sigma = self._settings.noise_multiplier * sensitivity
         noisy = np.rint(total / grid_step).astype(np.int64) + discrete_gaussian(sigma, total.size, self._source)
-        expected_size = min(self._config.batch_size, self._examples)  # the true size of the batch is secret
+        expected_size = min(self._config.batch_size, self.examples)  # the true size of the batch is secret
         return np.asarray(noisy * (grid_step / expected_size))

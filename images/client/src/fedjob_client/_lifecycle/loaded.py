@@ -12,6 +12,8 @@ import os
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from fedjob_client._differential.budget import Receipt
+from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.tables import check_preparation
 from fedjob_client._files.folders import end_turn, switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
@@ -62,6 +64,8 @@ class Loaded:
         """Follows how the trainer numbers its classes, and which pretrained weights it has."""
         self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
         """May refuse the inputs of a model, before any row is converted."""
+        self.charge: Callable[[int, Mechanism], Receipt] | None = None
+        """In a training pod, which has no ledgers: has the member charge a round to the privacy budget."""
         self.screener: Screener | None = None
         """In a project: decides with the other sites whether the job may run."""
         self.load_twin: Callable[[tuple[str, ...] | None, Step | None], Loaded] | None = None

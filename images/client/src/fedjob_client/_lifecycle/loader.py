@@ -23,6 +23,7 @@ from typing import Final, Self, TypeAlias
 from fedjob_client._datasets.csv_order import column_order
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.downloads import local_data
+from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.shared import Results, SharedData
 from fedjob_client._datasets.table import NotSurveyedError
 from fedjob_client._files.folders import switch_client
@@ -37,6 +38,7 @@ from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.source_code import code_folders, read_script, top_level_name
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._lifecycle.stateless import Stateless
+from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
@@ -111,13 +113,10 @@ class TrainerLoader:
 
         set_identity(os.environ, config)
         self._data = _data_of(config, is_member=self._is_member)
-        self._provenance = ProvenanceTracker(config, self._data, settings)
+        self._provenance = self._track(config, self._data)
         self._data_reads: set[str] = set()
         """The fields of the data's settings that the user's trainers have read."""
-        self._factory = self._factory_for(config)
-        if self._is_host:
-            self._factory = self.bases.wrap(self._factory)
-        import_algorithm(config, is_member=self._is_member)  # last: it may be in the trainer's module
+        self._factory = self._import_code(config)
         self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
         trains_alone = config.baseline and config.traits.trains
         has_state = config.model.exclude or config.traits.keeps_memory or trains_alone
@@ -128,7 +127,7 @@ class TrainerLoader:
         other = copy.copy(self)
         data = _data_of(config, is_member=self._is_member)
         other._data = data  # noqa: SLF001 - our own
-        other._provenance = ProvenanceTracker(config, data, self._settings)  # noqa: SLF001
+        other._provenance = self._track(config, data)  # noqa: SLF001
         return other
 
     def state_folder(self, config: ClientConfig) -> Path | None:
@@ -200,6 +199,15 @@ class TrainerLoader:
         make = partial(self._make, config, context, make_for)
         return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
 
+    def _track(self, config: ClientConfig, data: DataConfig) -> ProvenanceTracker:
+        return ProvenanceTracker(config, data, self._settings)
+
+    def _import_code(self, config: ClientConfig) -> TrainerFactory:
+        """Import the job's trainer and algorithm, and return the factory of the trainer."""
+        factory = self._factory_for(config)
+        import_algorithm(config, is_member=self._is_member)  # last: it may be in the trainer's module
+        return self.bases.wrap(factory) if self._is_host else factory
+
     def _factory_for(self, config: ClientConfig) -> TrainerFactory:
         if config.trainer is None:
             return built_in_factory(config)
@@ -250,7 +258,7 @@ class TrainerLoader:
             is_declared=self._declares_state,
             layers=layers if config.model.exclude else None,
             is_private=self._is_private,
-            job_digest=_job_digest(config) if context.is_member else "",
+            job_digest=job_digest(config) if context.is_member else "",
         )
 
     def context(self, config: ClientConfig) -> ClientContext:
@@ -282,6 +290,9 @@ class TrainerLoader:
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
         """Create the trainer; for data that need a survey, the wrapper that will create it afterwards."""
+        offer = offer_of(config.data)  # the site's conditions for these data
+        if isinstance(offer, ExampleOffer) and offer.objection:  # against reading them as our images or texts
+            make_for = partial(_without_data_set, make_for, offer.objection)
         if self._served_preparation(config) is None:
             # The constructor raises this if it asks for a table, images or texts. The name of the data would not
             # tell, since a custom trainer may read its own files under any name.
@@ -343,6 +354,14 @@ class TrainerLoader:
         return trainer
 
 
+def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, context: ClientContext) -> Trainer:
+    """Create a site's own trainer, but refuse before anything is read if it asks for the built-in data set."""
+    try:
+        return make(context)
+    except NotSurveyedError:  # the first request for such a data set always raises this
+        raise RefusedError(objection) from None
+
+
 def _unchanged_script(reference: str, trainer_path: str | None) -> Callable[[], Path]:
     """Return a function that gives a script's file, as long as its code has the fingerprint that the job was told."""
     file = script_file(reference, trainer_path)
@@ -362,7 +381,7 @@ def _client_folder(root: Path, job: str, index: int) -> Path:
     return root.joinpath(job, f"client-{index}")
 
 
-def _job_digest(config: ClientConfig) -> str:
+def job_digest(config: ClientConfig) -> str:
     """Identify a member's job. The server chooses its id, and must not carry one data set's state over to another."""
     fields = {"trainer", "args", "torchrun_processes", "data", "privacy"}
     job = config.model_dump_json(include=fields, exclude_defaults=True)

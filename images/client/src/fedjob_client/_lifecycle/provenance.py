@@ -49,25 +49,30 @@ _log = logging.getLogger(__name__)
 class ProvenanceTracker:
     """Holds the fingerprints of one job. Create it before the job's code is imported; ``data`` has local paths.
 
+    A training pod takes only those ``of_code``, and its member only those ``of_data``.
+
     Raises:
         RefusedError: A member has imported an earlier version of that code.
     """
 
-    def __init__(self, config: ClientConfig, data: DataConfig, settings: Settings) -> None:
+    def __init__(
+        self, config: ClientConfig, data: DataConfig, settings: Settings, *, of_data: bool = True, of_code: bool = True
+    ) -> None:
         self._config = config
         self._settings = settings
         self._is_member = bool(settings.server_urls)
         self._is_private = bool(config.privacy and config.privacy.differential)
-        self._roots = _data_paths(data) if config.role is Role.TRAINER else []
+        self._roots = _data_paths(data) if config.role is Role.TRAINER and of_data else []
         # Existing files are hashed at once. Anything else waits for `settle`, because a trainer may download its
         # data, or fill a folder with caches, while it is created.
         self._files = DataFiles(self._roots) if all(map(os.path.isfile, self._roots)) else None
-        self._is_settled = False
+        self._is_settled = not of_data
         self._has_changed = False
         self._round = 0
         extend_path(config.trainer_path)  # of Python's imports, so that the job's modules are found
         self.told = Provenance(
-            trainer_fingerprint=self._trainer_fingerprint(), algorithm_fingerprint=self._algorithm_fingerprint()
+            trainer_fingerprint=self._trainer_fingerprint() if of_code else None,
+            algorithm_fingerprint=self._algorithm_fingerprint() if of_code else None,
         )
         """The fingerprints that may leave the client."""
 

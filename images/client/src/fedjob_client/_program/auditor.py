@@ -154,7 +154,9 @@ class Auditor:
     def __init__(
         self, file: Path | None, approved: JobScope | None = None, project: ProjectMandate | None = None
     ) -> None:
-        self._approval = {"approved": approved.digest, "code": approved.code} if approved else {}
+        self._approval: dict[str, object] = {}
+        if approved:
+            self._approval = {"approved": approved.digest, **approved.model_dump(include={"code", "image", "gpus"})}
         if project:
             self._approval |= {"project": project.document.name, "researcher": project.researcher}
         self._file = file

@@ -6,22 +6,17 @@ jobs have used: two jobs whose rows differ by one patient would reveal that pati
 """
 
 from collections.abc import Callable
-from functools import partial
 
 from typing_extensions import override
 
-from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._datasets.table import NotSurveyedError
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.model_signature import MeaningTracker
-from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._program.backend import job_placement
 from fedjob_client._program.strict import guard_rows
 from fedjob_client._tables.strict.history import RowHistory
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.personal import Store, given_layers
-from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig, Role
@@ -50,9 +45,6 @@ class JobLoader(TrainerLoader):
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
         """Create the trainer, and check the rows that it has read."""
-        offer = offer_of(config.data)  # the site's conditions for these data
-        if isinstance(offer, ExampleOffer) and offer.objection:  # against reading them as our images or texts
-            make_for = partial(_without_data_set, make_for, offer.objection)
         trainer = super()._make(config, context, make_for)
         site = self._settings.site
         folder = self._settings.state_dir
@@ -69,11 +61,3 @@ class JobLoader(TrainerLoader):
             # A model server has trained no personal layers, so they come from the model's file.
             store = given_layers(self._model.params, config.model.exclude)
         return super()._new_trainer(config, store, context, meaning)
-
-
-def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, context: ClientContext) -> Trainer:
-    """Create a site's own trainer, but refuse before anything is read if it asks for the built-in data set."""
-    try:
-        return make(context)
-    except NotSurveyedError:  # the first request for such a data set always raises this
-        raise RefusedError(objection) from None

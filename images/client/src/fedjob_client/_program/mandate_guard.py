@@ -80,6 +80,8 @@ class MandateGuard:
             ) from None
         except OSError as error:
             raise RefusedError(_unusable(error)) from error
+        if self._mandate.pods is not None:  # the code is unpacked only in the training pod
+            return config
         digest = self._mandate.analysis.code
         if digest and self._code_folder is None:
             folder = self._mandate.folder / "running"

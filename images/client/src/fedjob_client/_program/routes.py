@@ -160,6 +160,8 @@ async def dismiss(request: Request) -> Response:
     is_late = notice.reason == Reason.LATE_JOINER
     if not is_late and service.loaded is not None:
         service.loaded.end_script()  # it would hold its GPU until the next job
+    if not is_late and service.pod is not None:
+        service.pod.release()
     if notice.model is not None and not await service.keep_model(notice.model):
         _log.info("the job is finished; still fetching its final model")
         return answer(_info_of(service).model_copy(update={"is_fetching": True}))
@@ -195,4 +197,6 @@ def _placement(service: Service) -> Placement:
         return service.host.info.backend, service.host.info.device_problem
     if service.loaded is None:
         return lab_placement(service.settings.device)
+    if service.pod is not None:
+        return service.pod.facts.backend, None
     return job_placement(service.loaded.config, service.loaded.trainer)

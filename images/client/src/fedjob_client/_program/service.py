@@ -15,6 +15,7 @@ import sys
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import aiohttp
@@ -42,6 +43,7 @@ from fedjob_client._tasks.training import admit
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
 from fedjob_client._tasks.turns import Turns
+from fedjob_client._tasks.work import Work
 from fedjob_client._training.final_model import keep_final_model
 from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client._training.training import announced_examples
@@ -53,9 +55,13 @@ from fedjob_protocol._messages.client_api import ClientInfo, ModelOrigin
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._runtime.concurrency import cancel_all
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.summary import SURVEYED
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.wire import printable
+
+if TYPE_CHECKING:
+    from fedjob_client._pods.training_pod import TrainingPod
 
 _log = logging.getLogger(__name__)
 
@@ -63,6 +69,8 @@ HOLD_SECONDS: Final = 50.0
 """Longest time that a dismissal waits for the final model. The download goes on, and the operator asks again."""
 AUDIT_FILE: Final = "audit.jsonl"
 """File in the state folder that records the servers' requests to a member, and the data sent."""
+POD_SECONDS: Final = 45.0
+"""Longest time that a job's assignment waits for its training pod. The pod goes on starting, as a download does."""
 MAX_REFUSAL: Final = 900
 """Longest reason for a refusal, in characters; it may quote the job."""
 
@@ -98,6 +106,10 @@ class Service:
         """Refuses whatever differs from the mandate; ``None`` without one."""
         self._reporter: RefusalReporter | None = None
         """Tells the agent of refusals."""
+        self.pod: TrainingPod | None = None
+        """Runs the job's code, if the mandate says so; set by the first assignment."""
+        self._pod_work: Callable[[StepTask], Work] | None = None
+        self._loading: asyncio.Task[Loaded] | None = None
         approved = None
         if mandate := mandate_of(settings.site):
             assert member_folder is not None
@@ -152,6 +164,11 @@ class Service:
         return self.guard is not None
 
     @property
+    def _trains_in_pod(self) -> bool:
+        mandate = mandate_of(self.settings.site)
+        return mandate is not None and mandate.pods is not None
+
+    @property
     def _hides_errors(self) -> bool:
         """True if the server learns only the type of a trainer's exception, whose message may quote the data."""
         return self.is_outside and self.settings.site.report.errors == "type"
@@ -184,7 +201,15 @@ class Service:
                 SecureJob(config=asked, party=party, clients=turns, site=site, note=self._note, order=order)
             )
         self._steps = Steps(
-            config, turns, self.transfer, self.recorder, site, handshake, guard=self.guard, is_member=self.is_outside
+            config,
+            turns,
+            self.transfer,
+            self.recorder,
+            site,
+            handshake,
+            guard=self.guard,
+            is_member=self.is_outside,
+            pod_work=self._pod_work,
         )
 
     def _audit(self, about: Outgoing, server: str, size: int | None = None, digest: str | None = None) -> None:
@@ -243,17 +268,7 @@ class Service:
                 return
             if config.data.name in {"csv", *SURVEYED}:
                 load_libraries()  # pyarrow: a first import in the thread below could crash the process
-            try:
-                loaded = await asyncio.to_thread(self._load, config)
-                if self.guard and self.guard.gate:
-                    await asyncio.to_thread(self.guard.gate.judge_unscreened, loaded)
-                # Refuse a job whose demands on privacy cannot be met, before it replaces the current one.
-                await asyncio.to_thread(admit, loaded, may_create_ledger=True)
-            except ClientError as error:
-                _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
-                # The message may quote the client's files.
-                why = (public_message(error) or "the client's log has the details")[:MAX_REFUSAL]
-                raise self._refused(error, why) from error
+            loaded = await (self._await_pod(config) if self._trains_in_pod else self._loaded_job(config))
             await self._end_job()
             self._begin(loaded, asked, party)
             if self._reporter is not None:
@@ -270,6 +285,41 @@ class Service:
             config.data.name,
             "an unknown number of" if examples is None else examples,
         )
+
+    async def _await_pod(self, config: ClientConfig) -> Loaded:
+        """Return a job once its pod has loaded it. A queue may take hours, so this raises ``unavailable`` meanwhile."""
+        loading = self._loading = self._loading or asyncio.create_task(self._loaded_job(config))
+        await asyncio.wait([loading], timeout=POD_SECONDS)
+        if not loading.done():
+            raise Refusal(ErrorCode.UNAVAILABLE, "the site's training pod is not ready yet")
+        self._loading = None
+        return loading.result()
+
+    async def _loaded_job(self, config: ClientConfig) -> Loaded:
+        """Load a member's job in a thread; raise `Refusal`."""
+        try:
+            if self._trains_in_pod:
+                return await asyncio.to_thread(self._load_in_pod, config)
+            loaded = await asyncio.to_thread(self._load, config)
+            if self.guard and self.guard.gate:
+                await asyncio.to_thread(self.guard.gate.judge_unscreened, loaded)
+            # Refuse a job whose demands on privacy cannot be met, before it replaces the current one.
+            await asyncio.to_thread(admit, loaded, may_create_ledger=True)
+        except ClientError as error:
+            _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
+            # The message may quote the client's files.
+            why = (public_message(error) or "the client's log has the details")[:MAX_REFUSAL]
+            raise self._refused(error, why) from error
+        return loaded
+
+    def _load_in_pod(self, config: ClientConfig) -> Loaded:
+        # Other clients start faster without these modules.
+        from fedjob_client._pods.work import pod_work  # noqa: PLC0415
+        from fedjob_client._program.pod_loading import load_in_pod, pod_of  # noqa: PLC0415
+
+        self.pod = self.pod or pod_of(self.settings)
+        self._pod_work = partial(pod_work, self.pod, self.settings.site, self.recorder)
+        return load_in_pod(config, self.settings, self.pod)
 
     def _load(self, config: ClientConfig) -> Loaded:
         """Load a member's job.
@@ -302,7 +352,7 @@ class Service:
             await steps.close()
         if loaded is not None:
             loaded.end_script()
-        await self.close()
+        await self._stop_work()
         # Under an agent, other jobs may be running, and only the agent knows which have ended.
         if self.settings.state_dir is not None and not self._is_started_by_agent:
             await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
@@ -343,7 +393,13 @@ class Service:
             _log.warning("the final model cannot be stored, so `fedjob-client export` will not find it: %s", error)
 
     async def close(self) -> None:
-        """Stop all steps, and refuse all waiting calls. May be called twice."""
+        """Stop all steps, refuse all waiting calls, and delete a training pod. May be called twice."""
+        await self._stop_work()
+        await cancel_all([self._loading] if self._loading else [])
+        if self.pod is not None:
+            await asyncio.to_thread(self.pod.close)
+
+    async def _stop_work(self) -> None:
         if self._steps is not None:
             await self._steps.close()
         await cancel_all(list(self._final_downloads.values()))

@@ -68,6 +68,8 @@ class Steps:
     """In a federation: refuses whatever the site has not approved."""
     is_member: bool = False
     """True at a site, which tells neither steps nor the loss within an epoch."""
+    pod_work: Callable[[StepTask], Work] | None = None
+    """Returns the work for a step, at a site that runs the job's code in a pod."""
     round: Runner | None = field(default=None, init=False)
     statistic: Runner | None = field(default=None, init=False)
     _pace: SumPace = field(default_factory=SumPace, init=False)
@@ -236,6 +238,8 @@ class Steps:
         return runner
 
     def _work(self, posted: StepTask) -> Work:
+        if self.pod_work is not None:
+            return self.pod_work(posted)
         if _is_statistic(posted):
             return StatisticWork(posted, self.site, self.recorder)
         if trains_together(posted):

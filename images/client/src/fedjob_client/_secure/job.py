@@ -99,6 +99,8 @@ class SecureJob:
         mandate = mandate_of(self.site)
         if mandate and mandate.analysis.code:
             parts.append(mandate.analysis.code)
+        if mandate and mandate.analysis.image:
+            parts.append(mandate.analysis.image)
         return digest_of("terms", *parts)
 
 

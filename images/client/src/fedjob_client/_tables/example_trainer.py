@@ -21,7 +21,7 @@ from fedjob_client._tables.statistics import summarise
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
-from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Trainer
+from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol._privacy.settings import DeclaredColumn, PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
@@ -73,12 +73,11 @@ class ExampleTrainer(TableTrainer):
         super().prepare(preparation)
 
     @override
-    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
-        """Evaluate on the held-out examples."""
+    def check_evaluated_rows(self) -> None:
         has_noise = self.config.privacy and self.config.privacy.differential
         if has_noise and not self.site.holds_out:
             raise RefusedError("privacy.differential: metrics of the training examples have no noise; hold some out")
-        return super().evaluate(params, config)
+        super().check_evaluated_rows()
 
 
 class _ExampleSource(TableSource):

@@ -294,7 +294,12 @@ class TableTrainer:
         return {"rows": np.array(float(len(rows))), **sums}
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
-        """Evaluate on the held-out rows; raise `ColumnError` if they are too few for their metrics to leave."""
+        """Evaluate on the held-out rows, after `check_evaluated_rows`."""
+        self.check_evaluated_rows()
+        return self.prepared.evaluate(params, config)
+
+    def check_evaluated_rows(self) -> None:
+        """Raise `ClientError` if the metrics of the held-out rows must not leave, as when these are too few."""
         assert self.dataset is not None
         # A client of the job's owner sends the metrics of an analysis however few its rows are. If it left them out,
         # a reader of the report could get them by subtracting the other sites' metrics from the totals.
@@ -306,7 +311,6 @@ class TableTrainer:
             few = f"fewer than {self.limits.min_cell} {unit}"
             remedy = "raise data.parameters.heldOut, or set data.parameters.testPath"
             raise ColumnError(f"{few} to evaluate, so their metrics stay here; {remedy}")
-        return self.prepared.evaluate(params, config)
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Predict for prepared rows."""

@@ -111,17 +111,14 @@ class AnsweringSite:
 
     def evaluate(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
         """Evaluate the step's model."""
-        assert self.model is not None
-        task = EvaluateTask(**self.task.about_model(), batch_size=batch_size, parameters=dict(parameters))
-        evaluation = partial(evaluation_of, self.job, site=self.policy, model=self.model, task=task)
-        compares_with_local_model = self.job.config.baseline and task.base.round > 0
-        if compares_with_local_model:
-            view = with_baseline(self.job, self.policy, self.model, task, evaluation)
-        else:
-            view = evaluation()
+        view = self._evaluation(batch_size, parameters)
         self.recorder.evaluations.labels(outcome=view.state.value).inc()
         self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
         return view
+
+    def _evaluation(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+        assert self.model is not None
+        return evaluate_for(self.job, self.policy, self.task, self.model, batch_size, parameters)
 
     def _with_provenance(self, summary: SiteSummary) -> SiteSummary:
         """Add the fingerprints of the client's data and code, if it has taken any."""
@@ -134,3 +131,13 @@ class AnsweringSite:
         if table is None:
             raise ColumnError(NO_TABLE)
         return table
+
+
+def evaluate_for(
+    job: Loaded, site: SitePolicy, step: StepTask, model: LoadedModel, batch_size: int, parameters: Mapping[str, object]
+) -> EvaluationView:
+    """Run a job's own code for an evaluation."""
+    task = EvaluateTask(**step.about_model(), batch_size=batch_size, parameters=dict(parameters))
+    evaluation = partial(evaluation_of, job, site=site, model=model, task=task)
+    compares_with_local_model = job.config.baseline and task.base.round > 0
+    return with_baseline(job, site, model, task, evaluation) if compares_with_local_model else evaluation()

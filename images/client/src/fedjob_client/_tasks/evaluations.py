@@ -6,6 +6,7 @@ of all clients, the operator computes the metrics that the pooled data would giv
 """
 
 import time
+from collections.abc import Mapping
 
 from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._differential.tables import check_preparation
@@ -56,12 +57,9 @@ def _notices(job: Loaded) -> tuple[str, ...] | None:
 
 
 def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:
-    """Return the sums of a built-in model, if the site allows statistics and every metric that follows from them."""
-    allows_statistics = job.context.disclosure is not None
+    """Return the sums of a built-in model, if the site allows them."""
     is_built_in = job.config.trainer is None
-    if not allows_statistics or not is_built_in:
-        return None
-    totals = getattr(job.current_trainer, "evaluation_sums", None)
+    totals = getattr(job.current_trainer, "evaluation_sums", None) if is_built_in else None
     if not totals:
         return None
     if job.table is not None and not job.table.site.holds_out:
@@ -70,9 +68,15 @@ def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:
         sums = {name: to_fixed(value) for name, value in totals.items()}
     except ValueError:  # the model has diverged, which its metrics show
         return None
+    return sums if allows_sums(job, site, sums) else None
+
+
+def allows_sums(job: Loaded, site: SitePolicy, sums: Mapping[str, int]) -> bool:
+    """Return whether a model is built in, and the site allows statistics and every metric that follows from sums."""
+    if job.context.disclosure is None or job.config.trainer is not None:
+        return False
     revealed = dict(pooled_metrics(sums))
     is_binary_classifier = "yes" in sums
     if is_binary_classifier:  # its sums also reveal the AUC; the policy looks only at the name
         revealed["auc"] = 0.0
-    allows_all_revealed = site.shown(revealed) == revealed
-    return sums if allows_all_revealed else None
+    return site.shown(revealed) == revealed

@@ -12,10 +12,12 @@ frozen weights, in which all clients have to agree.
 import logging
 import time
 from dataclasses import replace
+from functools import partial
 from typing import Final, cast
 
 from fedjob_client._differential.budget import Budget, Receipt
 from fedjob_client._differential.clients import clipped, zero_update
+from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.records import NoisyTrainer, NoisyUpdate
 from fedjob_client._differential.support import check_settings, loop_for
 from fedjob_client._differential.tables import check_preparation
@@ -39,7 +41,7 @@ from fedjob_client._training.training import (
 from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import InitTask, TrainTask
-from fedjob_protocol._privacy.settings import Differential, PrivacyUnit
+from fedjob_protocol._privacy.settings import Differential, PrivacyUnit, differential
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol.aggregator_api import TrainingReport
 
@@ -58,9 +60,14 @@ def admit(job: Loaded, *, may_create_ledger: bool) -> None:
     Raises:
         ClientError: The settings or the trainer are not supported, or a ledger cannot be used.
     """
-    settings = check_support(job)
-    if settings is not None and settings.unit is PrivacyUnit.RECORD:
-        _budget(job, settings).open(may_create=may_create_ledger)
+    check_support(job)
+    open_ledgers(job, may_create=may_create_ledger)
+
+
+def open_ledgers(job: Loaded, *, may_create: bool) -> None:
+    """Raise `LedgerError` if a job has differential privacy for records, and cannot use its ledgers."""
+    if settings := differential(job.config.privacy, PrivacyUnit.RECORD):
+        budget_of(job, settings).open(may_create=may_create)
 
 
 def check_support(job: Loaded) -> Differential | None:
@@ -126,10 +133,15 @@ def _checked_settings(job: Loaded) -> Differential | None:
     return settings
 
 
-def _budget(job: Loaded, settings: Differential) -> Budget:
+def budget_of(job: Loaded, settings: Differential) -> Budget:
+    """Return the privacy budgets of a client."""
     folder = job.context.state_folder  # <state directory>/<job>/<client>
     state_directory = folder.parents[1] if folder else None
     return Budget(job.config, settings, state_directory)
+
+
+def _charge(budget: Budget, round_number: int, plan: Mechanism) -> Receipt:
+    return budget.charge(round_number, plan.sampling_rate, plan.steps)
 
 
 def _train_with_noise(
@@ -144,12 +156,12 @@ def _train_with_noise(
     """Train with DP-SGD, for the unit ``Record``."""
     check_preparation(job.config, trainer, base.preparation)
     prepare(trainer, base.preparation)
-    budget = _budget(job, settings)
+    charge = job.charge or partial(_charge, budget_of(job, settings))
     receipts = list[Receipt]()
     noisy = NoisyTrainer(
         loop_for(job.config, job.context, trainer),
         settings,
-        lambda plan: receipts.append(budget.charge(round_number, plan.sampling_rate, plan.steps)),
+        lambda plan: receipts.append(charge(round_number, plan)),
         trainer_backend(trainer),
     )
     plain_base = replace(base, preparation=None)  # the table is prepared above, and the noisy trainer has none

@@ -89,7 +89,7 @@ class RoundWork(Work):
     ) -> None:
         super().__init__(site, recorder)
         self.title = f"round {task.round}: training"
-        self.step = (task.round, _TRAINING)
+        self.step = state_step(task)
         self.needs_state = task.round > 0
         self._observe = observe
         self._queried: dict[int, Rows] = {}
@@ -133,7 +133,9 @@ class RoundWork(Work):
         is_initial = task.round == 0
         try:
             with recorder.training_seconds.time():
-                update = _initial(job, task, model) if is_initial else self._train(job, task, model)
+                if not is_initial:
+                    self._check_training(job, task)
+                update = self._update(job, task, model)
         finally:
             backend = "cpu" if is_initial else trainer_backend(job.trainer)
             recorder.trainings.labels(backend=backend).inc()
@@ -145,22 +147,39 @@ class RoundWork(Work):
         self._observe(job, update)
         return update
 
-    def _train(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
+    def _check_training(self, job: Loaded, task: StepTask) -> None:
         assert task.config is not None
-        assert model is not None
         self._check_rows(job, task)
         check_guest(job, task)
         check_epochs(self._site, task.config.epochs, job.config)
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, job.config)
-        config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
-        client_task = TrainTask(**task.about_model(), config=config, destination=task.destination)
-        update = train_for(job, job.trainer, model, task.round, client_task, self.progress)
-        has_trained = self.progress.round == task.round  # an algorithm need not train in each round
-        if job.config.baseline and has_trained:
-            # The model that this client trains alone, for comparison. After the upload, the pod may be gone.
-            train_alone(job, model, task.round, client_task, self.progress.check_cancelled)
-        return update
+
+    def _update(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
+        return update_for(job, task, model, self.progress)
+
+
+def update_for(job: Loaded, task: StepTask, model: LoadedModel | None, progress: TrainingProgress) -> EncodedUpdate:
+    """Run a job's own code for a round: create the initial model, or train."""
+    if task.round == 0:
+        return _initial(job, task, model)
+    assert task.config is not None
+    assert model is not None
+    config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
+    client_task = TrainTask(**task.about_model(), config=config, destination=task.destination)
+    update = train_for(job, job.trainer, model, task.round, client_task, progress)
+    has_trained = progress.round == task.round  # an algorithm need not train in each round
+    if job.config.baseline and has_trained:
+        # The model that this client trains alone, for comparison. After the upload, the pod may be gone.
+        train_alone(job, model, task.round, client_task, progress.check_cancelled)
+    return update
+
+
+def state_step(task: StepTask) -> tuple[int, int] | None:
+    """Return the key under which a task leaves the trainer's state; ``None`` for a statistic without a model."""
+    if task.destination is not None:
+        return (task.round, _TRAINING)
+    return (task.round, _EVALUATION) if task.origin else None
 
 
 def _are_equal(first: Rows, second: Rows) -> bool:
@@ -199,17 +218,18 @@ class StatisticWork(Work):
     def __init__(self, task: StepTask, site: SitePolicy, recorder: MetricsRecorder) -> None:
         super().__init__(site, recorder)
         self._statistic = STATISTICS[task.purpose]
+        self.title = self._statistic.title
         if task.origin:  # the statistic is about a model
-            self.title = f"{self._statistic.title} of round {task.round}"
-            self.step = (task.round, _EVALUATION)
-        else:
-            self.title = self._statistic.title
-            self.step = None
+            self.title += f" of round {task.round}"
+        self.step = state_step(task)
+
+    def _answering(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> AnsweringSite:
+        return AnsweringSite(job, self._site, task, model, self._recorder)
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Mapping[str, Any]:
         state = task.inquiry
-        site = AnsweringSite(job, self._site, task, model, self._recorder)
+        site = self._answering(job, task, model)
         try:
             contribution = site.contribution(self._statistic, state)
         except DisclosureError as error:

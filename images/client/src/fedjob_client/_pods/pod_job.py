@@ -1,0 +1,165 @@
+"""In a training pod: load the job and compute its steps, with the same code as a client that holds its own trainer."""
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import yaml
+from typing_extensions import override
+
+from fedjob_client._baseline.kept import rounds_of
+from fedjob_client._datasets.offer import OfferedData
+from fedjob_client._differential.budget import Receipt
+from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import TrainerLoader
+from fedjob_client._lifecycle.provenance import ProvenanceTracker
+from fedjob_client._pods.messages import Facts, Load, Outcome
+from fedjob_client._policy.job_code import code_files, outline, write_files
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tasks.answering_site import evaluate_for
+from fedjob_client._tasks.training import check_support
+from fedjob_client._tasks.work import state_step, update_for
+from fedjob_client._training.copies import only_reads
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import TrainingProgress, announced_examples, trainer_backend
+from fedjob_client._training.wrappers import table_of
+from fedjob_client.errors import RefusedError
+from fedjob_client.settings import Settings
+from fedjob_protocol._federation.jobs import JobFile
+from fedjob_protocol._records.provenance import Provenance
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._user_code.imports import ImportCertainty
+from fedjob_protocol.config import ClientConfig, DataConfig
+
+NOWHERE: Final = "https://agent.invalid"
+"""Stands for each address of the job's server, which a pod cannot reach."""
+
+
+class MissingLibrariesError(RefusedError):
+    """The job's code imports libraries that the image lacks."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        super().__init__(f"code: the image lacks {', '.join(names)}")
+        self.names = tuple(names)
+
+
+@dataclass(frozen=True, slots=True)
+class Answered:
+    """An outcome with its payload."""
+
+    outcome: Outcome
+    blocks: tuple[memoryview, ...] = ()
+
+
+class _PodLoader(TrainerLoader):
+    @override
+    def _track(self, config: ClientConfig, data: DataConfig) -> ProvenanceTracker:
+        return ProvenanceTracker(config, data, self._settings, of_data=False)  # the member has the key for those
+
+
+class PodJob:
+    """The job of a pod, below the folder ``root``. ``charge`` stands for the site's ledgers."""
+
+    def __init__(self, root: Path, charge: Callable[[int, Mechanism], Receipt]) -> None:
+        self._root = root
+        self._charge = charge
+        self._site = SitePolicy()
+        self._loaded: Loaded | None = None
+        self._facts: Facts | None = None
+        self.arrivals = root / "_state"
+        """The folder for the state's files, which come before the job."""
+
+    def place_state(self, config: ClientConfig) -> Path:
+        """Move the files that have arrived to the client's folder, and return that."""
+        folder = self._root / config.job_uid / f"client-{config.index}"
+        folder.parent.mkdir(parents=True)
+        if self.arrivals.exists():
+            self.arrivals.rename(folder)
+        return folder
+
+    def load(self, request: Load, archive: bytes) -> Answered:
+        """Import the job's code and create its trainer; raise `ClientError`."""
+        config = request.config.model_copy(update={"data": _data_of(request)})
+        if request.code:
+            config = config.model_copy(update={"trainer_path": self._unpack(config, request.code, archive)})
+        self._site = SitePolicy(statistics=request.statistics, report=request.report)
+        # With the address of a server, the loader treats the client as a site's.
+        settings = Settings(state_dir=self._root, threads=request.threads, site=self._site, server_urls=(NOWHERE,))
+        loaded = _PodLoader(config, settings).load(config)
+        loaded.charge = self._charge
+        check_support(loaded)
+        self._facts = _facts_of(loaded)
+        self._loaded = loaded
+        return Answered(Outcome())
+
+    def answer(self, task: StepTask, model: LoadedModel | None, progress: TrainingProgress) -> Answered:
+        """Compute a round or an evaluation, and store the trainer's state."""
+        job = self._loaded
+        assert job is not None
+        compute = self._evaluate if task.destination is None else _round
+        answered = job.call(
+            job.config.index,
+            lambda _: compute(job, task, model, progress),
+            step=state_step(task),
+            columns=task.columns,
+            preparation=model.preparation if model and task.round else None,
+        )
+        self._facts = _facts_of(job)
+        return answered
+
+    def facts(self) -> Facts | None:
+        """Describe the trainer as its last successful call has left it."""
+        return self._facts
+
+    def _evaluate(self, job: Loaded, task: StepTask, model: LoadedModel | None, _: TrainingProgress) -> Answered:
+        assert model is not None
+        view = evaluate_for(job, self._site, task, model, task.question.batch_size, task.question.parameters)
+        config = job.config
+        kept = rounds_of(self._root, config.job_uid, config.index, job.keeper.settings.job_digest).read()
+        comparison = next((item for item in kept if item.round == task.round), None)
+        return Answered(Outcome(evaluation=view, comparison=comparison))
+
+    def _unpack(self, config: ClientConfig, digest: str, archive: bytes) -> str:
+        """Make the job's code the working folder, if it fits the image; return that folder."""
+        (self._root / JobFile.CODE.value).write_bytes(archive)
+        code = outline(self._root, digest, config)
+        if missing := code.missing(ImportCertainty.CERTAIN):
+            raise MissingLibrariesError(missing)
+        code.check()
+        folder = self._root / "_code"
+        write_files(code_files(self._root, digest), folder)
+        os.chdir(folder)
+        return str(folder)
+
+
+def _round(job: Loaded, task: StepTask, model: LoadedModel | None, progress: TrainingProgress) -> Answered:
+    update = update_for(job, task, model, progress)
+    return Answered(Outcome(examples=update.examples, report=update.report), update.blocks)
+
+
+def _data_of(request: Load) -> DataConfig:
+    fields = dict(request.config.data) | {"parameters": yaml.safe_load(request.parameters)}
+    offer = request.example_offer or request.offer
+    return OfferedData.model_construct(**fields, offer=offer) if offer else DataConfig.model_construct(**fields)
+
+
+def _facts_of(job: Loaded) -> Facts:
+    trainer = job.trainer
+    order = job.context.column_order
+    methods = [method for method in ("train", "evaluate") if only_reads(trainer, method)]  # type: ignore[arg-type]
+    return Facts.model_validate(
+        {
+            "needs_survey": table_of(trainer) is not None,
+            "examples": announced_examples(trainer),
+            "backend": trainer_backend(trainer),
+            "columns": order.found if order else None,
+            "meaning": job.meaning.announced(trainer),
+            "provenance": job.provenance.told if job.provenance else Provenance(),
+            "halves": (methods and getattr(trainer, "_fedjob_halves", None)) or {},
+            "only_reads": methods,
+            "holds_state": job.keeper.problem is not None,
+        }
+    )

@@ -1,0 +1,180 @@
+"""In a training pod: answer the member's messages, while another thread runs the job's code."""
+
+import queue
+import socket
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final, NoReturn
+
+from pydantic import ValidationError
+from typing_extensions import override
+
+from fedjob_client._datasets.parameters import first_error
+from fedjob_client._differential.budget import Receipt
+from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._pods.failures import UNKNOWN_SETTING
+from fedjob_client._pods.link import Link
+from fedjob_client._pods.messages import (
+    LINK_VERSION,
+    MAX_MISSING,
+    Cancel,
+    Charge,
+    Charged,
+    Failure,
+    Hello,
+    Load,
+    Model,
+    Outcome,
+    Progress,
+    StateFile,
+    Step,
+    parse_request,
+)
+from fedjob_client._pods.pod_job import Answered, MissingLibrariesError, PodJob
+from fedjob_client._pods.state import WorkingState, write_file
+from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.trainer_thread import Worker
+from fedjob_client._training.model_files import LoadedModel, decoded
+from fedjob_client._training.training import TrainingProgress
+from fedjob_client.errors import Cancelled, public_message, raised_by_user
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._numerics.tensors import decode
+from fedjob_protocol._privacy.settings import Spending
+from fedjob_protocol._tables.preparation import preparation_of
+from fedjob_protocol.wire import MAX_MESSAGE
+
+PROGRESS_SECONDS: Final = 1.0
+
+
+class _Worker(Worker):
+    """Also keeps the exception behind a failure."""
+
+    error: Exception | None = None
+
+    @override
+    def _failure(self, error: Exception, what: str) -> TrainerFailed:
+        self.error = error
+        return super()._failure(error, what)
+
+
+class Server:
+    """Serves one member. Only the thread that calls `serve` uses the link."""
+
+    def __init__(self, link: Link, root: Path) -> None:
+        self._link = link
+        self._job = PodJob(root, self._charge)
+        self._state: WorkingState | None = None
+        self._model: LoadedModel | None = None
+        self._worker = _Worker()
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="worker")
+        self._progress = TrainingProgress()
+        self._charges = queue.SimpleQueue[Charge]()
+        self._is_charged = queue.SimpleQueue[bool]()
+        self._woken, self._waker = socket.socketpair()
+
+    def serve(self) -> NoReturn:
+        """Serve until the link raises `LinkError`."""
+        link = self._link
+        link.send(Hello(version=LINK_VERSION, release=__version__))
+        while True:
+            if link.wait(None):
+                self._take(link.receive())
+
+    def _take(self, text: bytes) -> None:
+        link = self._link
+        try:
+            request = parse_request(text)
+        except ValidationError as error:
+            link.payload(link.unread)
+            message = first_error(error.errors())[:MAX_MESSAGE]
+            link.send(Outcome(failure=Failure(reason=Reason.INVALID_SPEC, type_name=UNKNOWN_SETTING, message=message)))
+            return
+        match request:
+            case StateFile():
+                write_file(link, self._job.arrivals, request.name)
+            case Load():
+                self._state = WorkingState(self._job.place_state(request.config))
+                self._run("loading the job", partial(self._job.load, request, bytes(link.payload(link.unread))))
+            case Model():
+                self._take_model(request)
+            case Step():
+                model = self._model if request.has_model else None
+                self._progress = TrainingProgress()
+                self._run(f"round {request.task.round}", partial(self._job.answer, request.task, model, self._progress))
+
+    def _take_model(self, request: Model) -> None:
+        link = self._link
+        if request.is_state:
+            assert self._model is not None
+            arrays, _ = decode(link.payload(link.unread))
+            self._model = replace(self._model, arrays=arrays)
+            return
+        self._model = None  # frees its memory first
+        model = decoded(link.payload(link.unread), request.digest, request.round, is_checkpoint=True, halves=True)
+        self._model = replace(model, metadata=request.metadata, preparation=preparation_of(request.metadata))
+
+    def _run(self, what: str, work: Callable[[], Answered]) -> None:
+        """Do some work in the other thread, and send the state that it has left, and then its outcome."""
+        self._worker.error = None
+        self._is_charged = queue.SimpleQueue()
+        future = self._thread.submit(self._worker.guarded, work, what)
+        future.add_done_callback(lambda _: self._wake())
+        self._attend(future)
+        result = future.result()
+        if isinstance(result, TrainerFailed):
+            result = Answered(Outcome(failure=_failure_of(result, self._worker.error)))
+        assert self._state is not None
+        removed = self._state.send_changes(self._link)
+        outcome = result.outcome.model_copy(update={"facts": self._job.facts(), "removed": removed})
+        self._link.send(outcome, result.blocks, sum(map(len, result.blocks)))
+
+    def _attend(self, future: "Future[Answered | TrainerFailed]") -> None:
+        """Pass on progress, charges and a cancellation until the work has ended."""
+        link = self._link
+        progress = self._progress
+        told_epoch = progress.epoch
+        while not future.done():
+            if link.wait(PROGRESS_SECONDS, self._woken):
+                request = parse_request(link.receive())
+                progress.is_cancelled |= isinstance(request, Cancel)
+                self._is_charged.put(isinstance(request, Charged))
+            self._drain_wakes()
+            while not self._charges.empty():
+                link.send(self._charges.get())
+            if progress.epoch != told_epoch:
+                told_epoch = progress.epoch
+                link.send(Progress(epoch=max(told_epoch, 0), metrics=progress.metrics))
+
+    def _charge(self, _round: int, mechanism: Mechanism) -> Receipt:
+        """In the other thread: wait until the member has written the ledgers. It adds the real receipt itself."""
+        self._charges.put(Charge(examples=mechanism.examples))
+        self._wake()
+        if not self._is_charged.get():
+            raise Cancelled("the site has not allowed the training")
+        return Receipt(spending=Spending(epsilon=0.0), proof={})
+
+    def _wake(self) -> None:
+        self._waker.send(b".")
+
+    def _drain_wakes(self) -> None:
+        try:
+            self._woken.recv(1024, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return
+
+
+def _failure_of(failed: TrainerFailed, error: Exception | None) -> Failure:
+    """Describe a failure; ``error`` is absent after a cancellation."""
+    public = public_message(error) if error else None
+    return Failure(
+        reason=failed.reason,
+        type_name=type(raised_by_user(error) or error).__name__ if error else Cancelled.__name__,
+        message=failed.message[:MAX_MESSAGE],
+        public=public[:MAX_MESSAGE] if public else None,
+        traceback=failed.traceback,
+        missing=error.names[:MAX_MISSING] if isinstance(error, MissingLibrariesError) else (),
+    )
