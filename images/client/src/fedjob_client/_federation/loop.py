@@ -3,7 +3,8 @@
 Five loops run side by side. `_exchange` polls the hub with the site's decisions, and gets a *notice* of the jobs and
 projects. `_watch` sees a person edit the policy or approve a job. `_publish` sends the site's offer for the catalogue,
 `_collect` fetches results, and `_expire` deletes the rows of ended projects. Any news leads to `_reconsider`, which
-decides on everything anew, and starts or stops the *members*, one client process for each approved job.
+decides on everything anew, and starts or stops the *members*, one client process for each approved job. At a site
+with training pods, `_sweep` deletes those that have no member.
 
 The *offer* describes the site's data to the coordinator, and a *snapshot* is an offer with the policy and the file
 versions that it was made from. A job's *analysis* is all that it may ask of the site; the `Desk` stores it.
@@ -13,6 +14,7 @@ true until the block succeeds.
 
 import asyncio
 import logging
+import os
 import secrets
 import time
 from collections.abc import Awaitable, Callable
@@ -32,6 +34,7 @@ from fedjob_client._federation.projects.desk import ProjectDesk, delete_ended
 from fedjob_client._federation.results import fetch_results
 from fedjob_client._federation.status_log import StatusLog
 from fedjob_client._federation.transport import HubError, parsed
+from fedjob_client._pods.kubernetes.sweeper import Sweeper
 from fedjob_client._policy.data_files import file_version
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.policy_file import absent_paths
@@ -56,6 +59,7 @@ DATA_SECONDS: Final = 3.0
 FIRST_PAUSE_SECONDS: Final = 0.1
 LONGEST_PAUSE_SECONDS: Final = 15.0
 FAREWELL_SECONDS: Final = 1.0
+SWEEP_SECONDS: Final = 30.0
 BURST_NOTICES: Final = 100
 """Notices that are taken without a pause. After them, a hub or proxy that never waits gets one poll a second."""
 NEWS_SECONDS: Final = 0.05
@@ -63,6 +67,7 @@ NEWS_SECONDS: Final = 0.05
 MAX_ANALYSIS_BYTES: Final = 1 << 20
 MAX_PROJECT_BYTES: Final = 1 << 20
 NO_CONTACT: Final = "no contact with the hub, retrying"
+NO_SWEEP: Final = "cannot delete unused training pods"
 
 _log = logging.getLogger("fedjob_client.agent")
 
@@ -79,7 +84,9 @@ class Agent:
         self._changed = asyncio.Condition()
         """Notified when the decisions or the published offer may have changed."""
         self._reviewing = asyncio.Lock()
-        self._members = Members(changed=self._wake.set)
+        self._sweeper = Sweeper.of(os.environ)
+        self._member_ended = asyncio.Event()
+        self._members = Members(changed=self._notice_ended_member)
         self._status = StatusLog()
         self._jobs = SiteJobs(self._folder, self._desk)
         self._projects = ProjectDesk(self._folder)
@@ -113,6 +120,8 @@ class Agent:
             "cannot fetch results, retrying": self._collect,
             "cannot delete rows of projects, retrying": self._expire,
         }
+        if self._sweeper:
+            steps[NO_SWEEP] = partial(self._sweep, self._sweeper)
         tasks = [asyncio.create_task(self._repeat(topic, step)) for topic, step in steps.items()]
         stopping = asyncio.create_task(self.stopping.wait())
         has_left = False
@@ -124,6 +133,9 @@ class Agent:
         finally:
             await cancel_all([stopping, *tasks])
             await self._members.close()
+            if self._sweeper:
+                with self._status.attempt(NO_SWEEP):
+                    await self._sweeper.sweep(frozenset)
         if has_left:
             close_jobs(self._folder)
             delete_ended(self._folder, self._deletions)
@@ -395,6 +407,17 @@ class Agent:
         """Delete rows that no project may keep. That can wait for a command, so it must not hold up the decisions."""
         await asyncio.to_thread(delete_ended, self._folder, self._deletions)
         await asyncio.sleep(DATA_SECONDS)
+
+    def _notice_ended_member(self) -> None:
+        self._wake.set()
+        self._member_ended.set()
+
+    async def _sweep(self, sweeper: Sweeper) -> None:
+        self._member_ended.clear()
+        await sweeper.sweep(lambda: self._members.running)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SWEEP_SECONDS):
+                await self._member_ended.wait()
 
     async def _fetch_range(self, job: JobNotice, file: JobFile, start: int, end: int) -> bytes:
         largest_file = max(listed.size for listed in job.files)

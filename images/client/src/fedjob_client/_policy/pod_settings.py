@@ -29,7 +29,19 @@ class PodSettings(Message):
     idle_seconds: float | None = Field(default=None, ge=0)
     """The time without work after which a pod is deleted until the site's next turn; ``None`` keeps it."""
     template: FreeForm = Field(default={})
-    """The template of the pods."""
+    """The template of the pods, with at most one container."""
+    only_for: Mapping[str, tuple[str, ...]] = Field(default={})
+    """For some volumes of the template, the data sets whose jobs get them. All jobs get the other volumes."""
+    queue: str | None = None
+    """The LocalQueue of Kueue that admits the pods."""
+    agent_image: str | None = None
+    """The image of the probe, which checks that a pod has no network; by default `image`."""
+    waives_isolation: bool = False
+    """True if pods start without the probe."""
+    state_claim: str | None = None
+    """The claim with the agent's keys and records, which no training pod may mount."""
+    service_account: Path = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+    """The folder with the agent's ``token``, ``ca.crt`` and ``namespace``."""
 
 
 def read_pod_settings(environment: Mapping[str, str]) -> PodSettings | None:

@@ -1,0 +1,38 @@
+# A training pod connects to nothing. Only the agent connects to its trainer and its probe.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "site.metadata" (list "training" .) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {fedjob.dev/site-role: training}
+  policyTypes: [Ingress, Egress]
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels: {fedjob.dev/site-role: agent}
+    ports: [{port: 8470}, {port: 8471}]
+---
+# The agent accepts no connections.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "site.metadata" (list "agent" .) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {fedjob.dev/site-role: agent}
+  policyTypes: [Ingress]
+{{- if not .Values.waiveIsolation }}
+---
+# The listener accepts training pods too, so that only their own policy can stop them.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "site.metadata" (list "listener" .) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {fedjob.dev/site-role: listener}
+  policyTypes: [Ingress, Egress]
+  ingress:
+  - ports: [{port: 8472}]
+{{- end }}

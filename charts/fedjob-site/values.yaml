@@ -1,0 +1,83 @@
+# Values of the chart. README.md lists them, and values.schema.json validates them.
+
+# The coordinator's invitation: --set-file invitation=north.invitation
+invitation: ""
+# In its place: an existing Secret with the key `invitation`.
+invitationSecret: ""
+
+# Existing claims with data and pretrained models. The agent and the training pods mount them read-only. For example:
+#   patients: {mountPath: /data}
+#   scans: {mountPath: /scans, subPath: export, onlyFor: [scans]}     # only jobs on the data set `scans` get this one
+claims: {}
+
+# The first draft of the site's policy, which then belongs to the steward of the data. At later starts, these four values
+# have to agree with the policy, or be empty.
+# Data sets by name, such as `patients: /data/patients.csv`.
+data: {}
+# Folders of pretrained models by name, such as `timm/resnet18.a1_in1k: /bases/resnet18`.
+bases: {}
+# Ask lets jobs bring code or an image, which a person has to approve. A draft's default is Never.
+code: ""
+# Further options of `fedjob-client join`, such as [--set, statistics.minCell=10].
+joinArgs: []
+
+# A whole policy in place of a draft: --set-file policy=site.yaml. Only an upgrade of the release can change it.
+policy: ""
+
+# Images that jobs may name: a repository, one digest of it, or a prefix that ends with a slash.
+allowedImages: []
+# The most GPUs of all training pods together.
+maxGpus: 0
+# Enforce that total with a ResourceQuota. Without one, maxGpus limits each pod.
+gpuQuota: true
+# Time without work after which a job's pod is deleted until the site's next turn. null keeps it until the job ends.
+idleSeconds: 600
+# A LocalQueue of Kueue in this namespace.
+queue: ""
+# Start training pods without proof that they have no network. A job's code may then send the data anywhere.
+waiveIsolation: false
+
+# Registry and folder of the two images below. The default does not exist: push the images that `make images` builds to your
+# own registry, and set it here.
+registry: fedjob.invalid
+# Names of pull secrets, for all pods.
+imagePullSecrets: []
+# For all pods. On OpenShift, the ids are left to the cluster.
+podSecurityContext: {runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+
+# The claim with the site's key, policy, approvals, audit log and results. It stays when the release is uninstalled.
+state:
+  existingClaim: ""
+  size: 10Gi
+  storageClassName: ""
+
+training:
+  # Image of jobs that name none. The default tag is the chart's appVersion; a digest replaces it.
+  image: {repository: client-torch, tag: "", digest: ""}
+  # CPU, memory and ephemeral storage. A job names its GPUs itself.
+  resources:
+    requests: {cpu: 50m, memory: 256Mi}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  runtimeClassName: ""
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+  extraEnv: []
+  # The agent refuses Secrets, tokens, host paths and its own claim here.
+  extraVolumes: []
+  extraVolumeMounts: []
+
+agent:
+  # Also the image of the listener and of the probe.
+  image: {repository: client, tag: "", digest: ""}
+  resources:
+    requests: {cpu: 50m, memory: 256Mi}
+  # These two also apply to the listener.
+  nodeSelector: {}
+  tolerations: []
+  # Additions such as a proxy or a private CA.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
