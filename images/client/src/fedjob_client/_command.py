@@ -206,11 +206,11 @@ def check(
             site = policy_to_check(site, ledgers.folder())
         if site.require.secure_aggregation:
             check_own_key(site, ledgers.folder())
-        for group, decision in decisions(site, manifest):
+        for group, group_policy, decision in decisions(site, manifest):
             problem = decision if isinstance(decision, ClientError) else None
             if isinstance(decision, ClientConfig):
                 try:
-                    lines = disclosures(site, decision, manifest, ledgers.folder)
+                    lines = disclosures(group_policy, decision, manifest, ledgers.folder)
                     print(f"{group}: accepted", *lines, sep="\n  ")
                 except ClientError as error:
                     problem = error

@@ -44,6 +44,8 @@ class JobAtSite:
     metrics: Sequence[str] | None
     """Names of the metrics that the site reports; ``None`` stands for all."""
     sends_error_messages: bool
+    has_pod: bool = False
+    """True if the job trains in a pod of its own."""
 
     @property
     def privacy(self) -> Privacy:
@@ -538,6 +540,11 @@ def _progress(facts: JobAtSite) -> Iterator[str]:
     yield f"in each round: {examples}the progress and time of the work{withheld}"
 
 
+def _pod_state(facts: JobAtSite) -> Iterator[str]:
+    if facts.has_pod:
+        yield "of the training pod: one word for what it waits for, and the names of libraries that its image lacks"
+
+
 def _pulse(_: JobAtSite) -> Iterator[str]:
     yield "every 10 seconds: a sign that the client is running"
 
@@ -586,6 +593,18 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
             ),
             limits="`report.metrics`",
             lines=_progress,
+        ),
+        Output(
+            name="`decision` and `join`, with a training pod",
+            content=(
+                "While a job's pod is held up, the agent sends one of the words `Queue`, `Gpu`, `Node`, `Image` and "
+                "`Start`. If the pod's image lacks libraries that the job's code imports, the client names them."
+            ),
+            limits=(
+                "The cluster's own messages stay at your site. The audit log has each word before it first leaves "
+                "for a job, but not its repetitions."
+            ),
+            lines=_pod_state,
         ),
         Output(
             name="none: the pulse",

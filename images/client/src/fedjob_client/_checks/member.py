@@ -8,6 +8,7 @@ record of the rows that its jobs have used does not change. The argument ``state
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Final
 
 from fedjob_client._checks.channels import channel_lines
 from fedjob_client._checks.rehearsal import rehearse
@@ -16,6 +17,7 @@ from fedjob_client._checks.survey_lines import summary_lines
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._files.folders import trial_folder
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.records import record_demand
 from fedjob_client._program.sends import evaluation_refusal, permitted_facts
@@ -34,8 +36,11 @@ from fedjob_protocol._codes.routes import SERVER_URL
 from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
+from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._tables.summary import Question, SiteSummary
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.config import ClientConfig, Device
+
+NOT_TRIED: Final = "The job was not tried, since its trainer or algorithm runs only in its training pod."
 
 
 def disclosures(
@@ -59,6 +64,10 @@ def site_values(
     site: SitePolicy, config: ClientConfig, manifest: Path | Plan | None, state: Callable[[], Path]
 ) -> list[str]:
     """Try a permitted job, and return the part of `disclosures` that needs the site's files; raise `ClientError`."""
+    if trains_in_pod(site):
+        if config.trainer or config.site_algorithm.name not in STRATEGIES:
+            return [NOT_TRIED]
+        config = config.model_copy(update={"device": Device.CPU})  # only the pod has a GPU
     with trial_folder(config):
         return _tried(site, config, manifest, state)
 

@@ -10,8 +10,10 @@ topic, and its ``attempt`` logs an error instead of raising it.
 """
 
 import logging
+import os
 import shutil
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -28,6 +30,8 @@ from fedjob_client._federation.transport import route_of
 from fedjob_client._federation.trust import KeyTrust
 from fedjob_client._policy.data_files import file_version
 from fedjob_client._policy.mandate import STATE_PREFIX, UPDATE_FILE, Mandate, state_name
+from fedjob_client._policy.member_wait import read_wait, store_wait
+from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.jobs import Decision, JobState, Verdict
 from fedjob_protocol._federation.routes import MEMBERS_ROOT
@@ -70,12 +74,20 @@ class SiteJobs:
         """The listed jobs that have ended and need nothing more, so that a poll does not read their files again."""
         self._tidied: dict[str, JobState | None] = {}
         """The jobs with nothing left to delete, each with its state at that time."""
+        self._audited_waits: dict[str, set[str]] = {}
+        """By job: the decisions with a pod's wait that are in the audit log. A pod may wait anew in each round."""
+        for job_folder in folder.jobs.glob("*/"):
+            with suppress(OSError):  # no member runs yet, so a wait is from before the agent was killed
+                store_wait(job_folder, None)
 
     def review(self, jobs: Sequence[JobNotice], policy: SitePolicy | None) -> JobsReview:
         """Decide on each job; ``policy`` is ``None`` while it is invalid. One job's error spares the others."""
         review = JobsReview()
         trust = self._folder.trust()
         self._settled = {job.uid: self._settled[job.uid] for job in jobs if job.uid in self._settled}
+        self._audited_waits = {job.uid: self._audited_waits.get(job.uid, set()) for job in jobs}
+        with self._status.attempt("all jobs are refused until you correct the settings of the training pods"):
+            read_pod_settings(os.environ)  # the refusals do not tell the cause
         for job in jobs:
             with self._status.attempt(f"job {job.name}"):
                 if job.state in ENDED:
@@ -137,6 +149,21 @@ class SiteJobs:
             self._folder.check_room()  # on the disk, since each request to a member adds to the audit log
             self._desk.started(job)  # from here on, the job's list of keys cannot change
             review.launches[job.uid] = self._launch(job, job.member_pass, mandate, policy)
+            if mandate.pods:
+                review.decisions[job.uid] = self._with_wait(job, decision, mandate.folder)
+
+    def _with_wait(self, job: JobNotice, approval: Decision, job_folder: Path) -> Decision:
+        """Add what a job's pod waits for. That is no part of the stored decision, which outlasts the member."""
+        wait = read_wait(job_folder)
+        if wait is None:
+            return approval
+        self._status.tell(f"{job.uid} {wait.cause}", f"job {job.name}: {wait.in_words()}")
+        decision = approval.model_copy(update={"waits_for": wait.cause.value})
+        told = decision.model_dump_json()
+        if told not in self._audited_waits[job.uid]:
+            self._audit(job, decision)
+            self._audited_waits[job.uid].add(told)
+        return decision
 
     def _review_ended(self, job: JobNotice, review: JobsReview) -> None:
         version = file_version(self._folder.job_folder(job.uid))
@@ -169,13 +196,16 @@ class SiteJobs:
         file = self._folder.job_folder(job.uid) / DECISION_FILE
         is_repeat = file.exists() and file.read_bytes().strip() == decision.model_dump_json(by_alias=True).encode()
         if not is_repeat:
-            self._folder.check_room()
-            refused = decision.message if decision.verdict is Verdict.REFUSED else None
-            told = decision.model_dump(mode="json", by_alias=True)
-            origin = self._desk.origin(job)
-            self._folder.audit("decision", job=job.name, job_uid=job.uid, told=told, refused=refused, **origin)
+            self._audit(job, decision)
             write_record(file, decision)
         return decision
+
+    def _audit(self, job: JobNotice, decision: Decision) -> None:
+        self._folder.check_room()
+        refused = decision.message if decision.verdict is Verdict.REFUSED else None
+        told = decision.model_dump(mode="json", by_alias=True)
+        origin = self._desk.origin(job)
+        self._folder.audit("decision", job=job.name, job_uid=job.uid, told=told, refused=refused, **origin)
 
     def _status_in_words(self, job: JobNotice, decision: Decision) -> str:
         show = self._folder.command(f"show {job.uid[:8]}")  # the name could be anything, and people paste commands

@@ -28,6 +28,7 @@ from fedjob_client._gpu import requested_gpus
 from fedjob_client._policy.data_files import data_version
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
 from fedjob_client._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
+from fedjob_client._policy.member_wait import store_wait
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import INDEX_VARIABLE
@@ -39,6 +40,7 @@ from fedjob_protocol._registry.workloads import modules_of_job, modules_of_part
 from fedjob_protocol._runtime.concurrency import cancel_all
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import CLIENT_MODULES, ForkServer, Invocation
+from fedjob_protocol._runtime.gpu_driver import VISIBLE_VARIABLE
 from fedjob_protocol._runtime.gpu_pool import GpuPool, gpus_needed, showing_only
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
@@ -67,6 +69,8 @@ MAX_LOG_BYTES: Final = 4 << 20
 """Size at which a log becomes ``member.log.1``."""
 MAX_LINE_BYTES: Final = 64 << 10
 STOP_SECONDS: Final = 5.0
+POD_STOP_SECONDS: Final = 20.0
+"""The time of a member that has to delete its training pod. Kubernetes gives the whole agent 30 s by default."""
 FIRST_PAUSE_SECONDS: Final = 0.25
 LONGEST_PAUSE_SECONDS: Final = 60.0
 SETTLED_SECONDS: Final = 60.0
@@ -157,16 +161,32 @@ class Members:
             return await _run_forked(self._forks, launch, log, stop, gpus)
         finally:
             self._gpus.release(launch.mandate.folder)
+            with suppress(OSError):  # a member that was killed has left what its pod waited for
+                store_wait(launch.mandate.folder, None)
 
     async def _take_gpus(self, launch: Launch) -> dict[str, str]:
-        """Return the variables that give a member its GPUs."""
+        """Return the variables that give a member its GPUs. It never waits for one: members may share a GPU."""
         config = launch.mandate.config
+        if launch.mandate.pods:
+            return {VISIBLE_VARIABLE: ""}
         if not config.traits.trains or os.environ.get(GPUS_VARIABLE) == ALL_VISIBLE:
             return {}
+        if asked := launch.mandate.analysis.gpus:
+            return await self._take_asked_gpus(launch, asked)
         gpus = await self._gpus.take(launch.mandate.folder, gpus_needed(requested_gpus(), config.torchrun_processes))
         if len(gpus) < len(await self._gpus.all()):
             _log.info("job %s: its client gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
         return showing_only(gpus)
+
+    async def _take_asked_gpus(self, launch: Launch, asked: int) -> dict[str, str]:
+        """Give a member the job's ``gpus``, or as many as there are. With none, the job's ``device`` decides."""
+        needed = gpus_needed(asked, launch.mandate.config.torchrun_processes)
+        gpus = await self._gpus.take(launch.mandate.folder, needed)
+        if len(gpus) < asked:
+            _log.warning("job %s: it has gpus: %d, but its client gets %d", launch.name, asked, len(gpus))
+        # On the CPU, a trainer starts a process for each GPU that it is told of, so the job's number needs a limit.
+        most = max(len(gpus), requested_gpus())
+        return showing_only(gpus) | {GPUS_VARIABLE: str(min(asked, most))}
 
     async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
         log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
@@ -298,9 +318,9 @@ async def _copy_output(output: asyncio.StreamReader, log: _MemberLog) -> None:
 
 @asynccontextmanager
 async def _working_folder(launch: Launch) -> AsyncIterator[dict[str, str]]:
-    """Keep the files of the site's own trainer from other jobs. Code that came with a job has its own folder."""
+    """Keep the files of the site's own trainer from other jobs. A job's code and a pod have their own folders."""
     mandate = launch.mandate
-    if mandate.analysis.code or not has_own_code(mandate.config):
+    if mandate.pods or mandate.analysis.code or not has_own_code(mandate.config):
         yield {}
         return
     folder = mandate.folder.resolve()
@@ -330,7 +350,7 @@ async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event, variabl
         await asyncio.wait([child.exited, stopping], return_when=asyncio.FIRST_COMPLETED)
         if not child.exited.done():
             _terminate(process)
-            await asyncio.wait([child.exited], timeout=STOP_SECONDS)
+            await asyncio.wait([child.exited], timeout=POD_STOP_SECONDS if launch.mandate.pods else STOP_SECONDS)
         if IS_UNIX:  # kill the trainer's children too, which would keep the member's lock from the next one
             with suppress(OSError):
                 os.killpg(process.get_pid(), signal.SIGKILL)

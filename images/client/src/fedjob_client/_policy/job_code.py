@@ -41,6 +41,8 @@ class CodeOutline:
     libraries: Mapping[str, ImportCertainty]
     script: str | None = None
     """The job's script, if it is in the archive."""
+    syntax_errors: tuple[str, ...] = ()
+    """A sentence for each imported file that this Python cannot parse. That of a pod's image may be newer."""
 
     def has(self, reference: str | None) -> bool:
         """Return whether ``module:Class`` or a script comes from the archive."""
@@ -54,7 +56,9 @@ class CodeOutline:
         return sorted(name for name in imported if _installed(name) is None)
 
     def check(self) -> None:
-        """Raise `RefusedError` if a module has the name of an installed one, or a library is missing."""
+        """Raise `RefusedError` if a file is invalid, a module would hide an installed one, or a library is missing."""
+        if self.syntax_errors:
+            raise RefusedError(f"code: {self.syntax_errors[0]}; correct it")
         for top in sorted(self.top_level_names):
             if top in _OURS or top in sys.stdlib_module_names or _is_taken(top):
                 problem = f"the site has a module {top!r} already, and one would hide the other"
@@ -109,6 +113,17 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...], script: str | 
     """Walk the imports from the entries and the script. A chain of imports is as certain as its least certain link."""
     files = code_files(folder, digest)
     modules = _module_files(files)
+    syntax_errors: list[str] = []
+
+    def imports_of(path: str, *, is_main: bool = False) -> Iterable[tuple[str, ImportCertainty]]:
+        try:
+            with warnings.catch_warnings(action="ignore"):
+                return references(files[path], path, is_main=is_main).imports
+        except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
+            python = f"Python {sys.version_info.major}.{sys.version_info.minor}"
+            syntax_errors.append(f"{quote(path)} is not valid in the site's {python}: {error}")
+            return ()
+
     certainties: dict[str, ImportCertainty] = {}
     pending = [(entry, ImportCertainty.CERTAIN) for entry in entries if entry in modules]
     importable = list(files)
@@ -119,7 +134,7 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...], script: str | 
         beside = [name.removeprefix(prefix) for name in files if name.startswith(prefix)]
         modules |= {module: prefix + name for module, name in _module_files(beside).items()}
         importable += beside
-        pending += _imports(files[sent_script], sent_script, is_main=True)
+        pending += imports_of(sent_script, is_main=True)
     while pending:
         name, certainty = pending.pop()
         is_known = name in certainties and certainties[name] >= certainty
@@ -129,7 +144,7 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...], script: str | 
         package, _, _ = name.rpartition(".")
         pending.append((package, certainty))  # importing a module imports its package too
         if path := modules.get(name):
-            for imported, link_certainty in _imports(files[path], path):
+            for imported, link_certainty in imports_of(path):
                 pending.append((imported, min(certainty, link_certainty)))
     in_archive = {name.partition("/")[0].removesuffix(".py") for name in importable}
     libraries = {}
@@ -142,6 +157,7 @@ def _outline(folder: Path, digest: str, entries: tuple[str, ...], script: str | 
         top_level_names=frozenset(module.partition(".")[0] for module in modules),
         libraries=libraries,
         script=sent_script,
+        syntax_errors=tuple(syntax_errors),
     )
 
 
@@ -168,15 +184,6 @@ def _is_portable(name: str) -> bool:
     if not name.isprintable() or "\\" in name or ":" in name:
         return False
     return not any(part.endswith((".", " ")) for part in name.split("/"))
-
-
-def _imports(source: bytes, path: str, *, is_main: bool = False) -> Iterable[tuple[str, ImportCertainty]]:
-    try:
-        with warnings.catch_warnings(action="ignore"):
-            return references(source, path, is_main=is_main).imports
-    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
-        python = f"Python {sys.version_info.major}.{sys.version_info.minor}"
-        raise RefusedError(f"code: {quote(path)} is not valid in the site's {python}: {error}; correct it") from None
 
 
 def _folded(name: str) -> str:

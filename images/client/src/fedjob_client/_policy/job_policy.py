@@ -3,7 +3,7 @@
 In a federation, the site's *agent* gets a person's approval for each job, and records it as a *mandate*. It then starts
 a *member*, a client process for that job alone. `under_mandate` gives that member's policy: only the approved columns,
 the other sites' public keys that it has confirmed for secure aggregation, and the trainer and algorithm in the approved
-code. A policy that relies on an agent accepts no job without one.
+code or image. A policy that relies on an agent accepts no job without one.
 """
 
 from typing import Any
@@ -13,9 +13,12 @@ from fedjob_client._policy.job_code import outline
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import Required, SiteFile, SitePolicy
 from fedjob_client._policy.refusal import refuse
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._policy.method_rules import code_objections
 from fedjob_protocol._policy.script_commands import trainer_entry
+from fedjob_protocol._registry.builtin import TRAITS
+from fedjob_protocol.config import ClientConfig
 
 
 class JobPolicy(SiteFile):
@@ -25,11 +28,17 @@ class JobPolicy(SiteFile):
     """``None`` in a check, which sends nothing."""
     waives_secure_sums: bool = False
     """True if the site has agreed to jobs without secure aggregation, since its federation has only two sites."""
+    trains_in_pod: bool = False
 
 
 def mandate_of(site: SitePolicy) -> Mandate | None:
     """Return the mandate of a member that an agent has started."""
     return site.mandate if isinstance(site, JobPolicy) else None
+
+
+def trains_in_pod(site: SitePolicy) -> bool:
+    """Return whether a policy's job trains in a pod of its own. The libraries and GPUs here then say nothing."""
+    return isinstance(site, JobPolicy) and site.trains_in_pod
 
 
 def need_of_agent(site: SitePolicy) -> str | None:
@@ -54,7 +63,9 @@ def demands_secure_sums(site: SitePolicy) -> bool:
 def under_mandate(site: SitePolicy, mandate: Mandate) -> JobPolicy:
     """Give a policy the keys, code and columns of a job; raise `RefusedError` if it does not allow them."""
     site = narrowed(site, mandate.config.data.name, mandate.columns)
-    fields = dict(site) | _with_code(site, mandate)
+    if mandate.analysis.image:
+        site = with_image(site, mandate.config)
+    fields = dict(site) | _with_code(site, mandate) | {"trains_in_pod": mandate.pods is not None}
     fields["require"] = _with_keys(site.require, mandate)
     if site.statistics and site.statistics.allow_site_estimates is None and not site.require.has_secure_rule:
         # By default, a site's own estimates may leave unless it demands secure aggregation. The keys that were just
@@ -66,6 +77,23 @@ def under_mandate(site: SitePolicy, mandate: Mandate) -> JobPolicy:
 def check_takes_code(site: SitePolicy) -> None:
     """Raise `RefusedError` unless jobs may bring code."""
     refuse(code_objections(accepts_code=site.code == "Ask"))
+
+
+def with_image(site: SitePolicy, config: ClientConfig) -> SitePolicy:
+    """Allow a job the trainer and algorithm that its own image may contain; raise `RefusedError` if it takes no code.
+
+    A list could not restrain an image, which decides all that runs in its pod. Built-in names stay bound to the list.
+    """
+    if site.code != "Ask":
+        remedy = "remove image from the group, or ask the site to write `code: Ask` in its policy"
+        raise RefusedError(f"image: an image is code, which the site does not accept; {remedy}")
+    trainers = site.trainers
+    if entry := trainer_entry(config):
+        trainers = (*trainers, entry)
+    algorithms = site.algorithms
+    if config.site_algorithm.name not in TRAITS:
+        algorithms = (*algorithms, config.site_algorithm.name)
+    return site.model_copy(update={"trainers": trainers, "algorithms": algorithms})
 
 
 def _with_keys(required: Required, mandate: Mandate) -> Required:

@@ -13,9 +13,12 @@ from pydantic import Field, ValidationError, model_validator
 
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.job_policy import JobPolicy, with_image
+from fedjob_client._policy.placement import pods_for
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
@@ -77,8 +80,16 @@ class _GroupTraining(_Part, GroupTraining, extra="forbid"):
     pass
 
 
+class _External(_Part):
+    federation: str | None = None
+    project: str | None = None
+
+
 class _Group(_Part):
     name: Name
+    external: _External = _External()
+    image: str | None = None
+    gpus: int | None = None
     trainer: str | None = None
     args: ScriptArguments = ()
     torchrun_processes: TorchrunProcesses | None = None
@@ -101,8 +112,8 @@ class _Manifest(_Part):
     spec: _Spec
 
 
-def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, ClientConfig | ClientError]]:
-    """Check the job in a manifest: yield each group's name with its client's configuration, or with the refusal.
+def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolicy, ClientConfig | ClientError]]:
+    """Check the job in a manifest: yield each group's name, its policy, and its client's configuration or the refusal.
 
     Raises:
         SettingsError: The manifest cannot be read.
@@ -119,13 +130,26 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, ClientCon
     except ValidationError as error:
         problems = field_errors(error, "spec", "strategy", "parameters")
         raise SettingsError(f"{manifest} is not a valid manifest: {problems}") from None
-    for wanted in configs:
+    for group, config in zip(spec.client_groups, configs, strict=True):
         try:
-            algorithm = _with_allowed_traits(site, _named_algorithm(spec, wanted))
-            algorithm_fields = ClientConfig.naming(algorithm)
-            yield wanted.group, permitted(site, wanted.model_copy(update=algorithm_fields))
+            algorithm = _with_allowed_traits(site, _named_algorithm(spec, config))
+            wanted = config.model_copy(update=ClientConfig.naming(algorithm))
+            policy = _placed(site, spec, group, wanted) if group.external.federation else site
+            yield group.name, policy, permitted(policy, wanted)
         except ClientError as error:
-            yield wanted.group, error
+            yield group.name, site, error
+
+
+def _placed(site: SitePolicy, spec: _Spec, group: _Group, wanted: ClientConfig) -> SitePolicy:
+    """Return the policy for a group of a federation's sites, which may train in pods; raise `RefusedError`."""
+    training = _training_of(spec, group)
+    config = wanted.model_copy(update={"project": group.external.project})
+    scope = JobScope.model_construct(config=config, training=training, gpus=group.gpus, image=group.image)
+    if pods_for(site, scope) is None:
+        return site
+    if group.image:
+        site = with_image(site, wanted)
+    return JobPolicy.model_construct(**dict(site) | {"trains_in_pod": True})
 
 
 def _named_algorithm(spec: _Spec, config: ClientConfig) -> StrategySettings:

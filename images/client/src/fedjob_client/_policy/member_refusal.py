@@ -42,8 +42,10 @@ class MemberRefusal(Answer):
 
 
 def refusal_basis(mandate: Mandate, data_version: str) -> str:
-    """Return a digest of the analysis, keys, policy and files. If it changes, a refused job is tried again."""
-    return digest_of("refusal", mandate.analysis.digest, mandate.columns, mandate.rule, mandate.policy, data_version)
+    """Return a digest of the analysis, keys, policy, files and pods. If it changes, a refused job is tried again."""
+    parts = (mandate.analysis.digest, mandate.columns, mandate.rule, mandate.policy, data_version)
+    pods = [mandate.pods] if mandate.pods else []  # without them, the digest is that of earlier releases
+    return digest_of("refusal", *parts, *pods)
 
 
 def read_refusal(job_folder: Path) -> MemberRefusal | None:

@@ -9,6 +9,13 @@ from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer, Line
 
 WAIT_FILE: Final = "waiting.json"
+_AWAITED: Final = {
+    PodWait.QUEUE: "waits in the site's queue",
+    PodWait.GPU: "waits for a GPU",
+    PodWait.NODE: "waits for a node",
+    PodWait.IMAGE: "waits for its image",
+    PodWait.START: "is still starting",
+}
 
 
 class MemberWait(Answer):
@@ -18,6 +25,11 @@ class MemberWait(Answer):
     """This alone goes to the hub."""
     detail: Line = ""
     """The cluster's own words, for the site's people."""
+
+    def in_words(self) -> str:
+        """Describe the wait for the site's people."""
+        detail = f": {self.detail}" if self.detail else ""
+        return f"its training pod {_AWAITED[self.cause]}{detail}"
 
 
 def read_wait(job_folder: Path) -> MemberWait | None:

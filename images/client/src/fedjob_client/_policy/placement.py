@@ -9,12 +9,17 @@ import re
 from typing import Final
 
 from fedjob_client._datasets.database_urls import is_database_url
+from fedjob_client._policy.offers import declared_format
 from fedjob_client._policy.pod_settings import PodSettings, read_pod_settings
-from fedjob_client._policy.policy import SiteData, SitePolicy
+from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_protocol._federation.bases import matching_base
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
+from fedjob_protocol.config import ClientConfig
 
+_DOWNLOADED: Final = ("mnist", "cifar10")
+"""The built-in data sets that fetch their files unless the policy has a path."""
 _PATH_PART: Final = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
 _REGISTRY: Final = r"[A-Za-z0-9][-A-Za-z0-9.]*(?::[0-9]+)?"
 _PINNED_IMAGE: Final = re.compile(
@@ -81,16 +86,31 @@ def _obstacle_to_pod(policy: SitePolicy, scope: JobScope) -> str | None:
         return "answer an algorithm's queries"
     if scope.training.vectorize:
         return "use training.vectorize"
-    if _needs_network(policy.data.get(config.data.name, SiteData())):
-        return f"read the site's data set {config.data.name}"
+    if _has_remote_data(policy, config.data.name):
+        return f"read the site's data set {config.data.name} over the network"
+    if _has_remote_base(policy, config):
+        return "download a pretrained model that the site lists without a folder"
     return None
 
 
-def _needs_network(entry: SiteData) -> bool:
-    """Return whether a data set is in a database or an object store."""
+def _has_remote_data(policy: SitePolicy, name: str) -> bool:
+    """Return whether a data set is in a database or an object store, or has to be downloaded."""
+    entry = policy.data.get(name)
+    if entry is None:  # the policy's rules refuse the job
+        return False
+    if entry.path is None and declared_format(policy, name) in _DOWNLOADED:
+        return True
     parameters = entry.model_extra or {}
     paths = [entry.path, *map(parameters.get, TEST_PATHS)]
     return any(is_database_url(path) or is_object_url(path) for path in paths if isinstance(path, str))
+
+
+def _has_remote_base(policy: SitePolicy, config: ClientConfig) -> bool:
+    """Return whether a built-in model has a base that the policy allows, but of which the site has no copy."""
+    folders = {base.stated: base.folder for base in policy.bases}
+    parameters = config.model.parameters
+    entry = matching_base(folders, parameters.get("base"), parameters.get("revision"))
+    return config.trainer is None and entry is not None and folders[entry] is None
 
 
 def _check_needs_no_pod(scope: JobScope, obstacle: str) -> None:

@@ -4,9 +4,11 @@ All three pass these facts to `fedjob_protocol._policy.what_leaves`, which has t
 as it was *announced*, with the site's name for a data set. The others have it as *permitted*, with that set's reader.
 """
 
+from dataclasses import replace
+
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._differential.evaluation import check_evaluation
-from fedjob_client._policy.job_policy import mandate_of
+from fedjob_client._policy.job_policy import mandate_of, trains_in_pod
 from fedjob_client._policy.offers import EXAMPLES, format_for
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.terms import site_consents
@@ -17,11 +19,11 @@ from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig
 
 
-def announced_facts(site: SitePolicy, analysis: JobScope) -> JobAtSite:
+def announced_facts(site: SitePolicy, analysis: JobScope, *, has_pod: bool = False) -> JobAtSite:
     """Return the facts of a federation's job that the policy allows. No file is read."""
     job = analysis.config
     reader = format_for(site, job) if job.data.name in site.data else job.data.name
-    return _facts(site, job, reader, evaluates=analysis.evaluates)
+    return replace(_facts(site, job, reader, evaluates=analysis.evaluates), has_pod=has_pod)
 
 
 def permitted_facts(site: SitePolicy, job: ClientConfig) -> JobAtSite:
@@ -53,4 +55,5 @@ def _facts(site: SitePolicy, job: ClientConfig, reader: str, *, evaluates: bool)
         min_cell=(site.statistics or Disclosure()).min_cell,
         metrics=site.report.metrics,
         sends_error_messages=site.report.errors == "message",
+        has_pod=trains_in_pod(site),
     )

@@ -45,7 +45,7 @@ def test_the_check_of_a_manifest_holds_each_group_to_the_limits(site, tmp_path):
     groups = [{"name": name, "training": training} for name, training in own.items()]
     spec = {"model": {"name": "logistic"}, "data": {"name": "patients", "parameters": {"label": "ill"}}}
     file = write_manifest(tmp_path, manifest("j", rounds=2, training={"localSteps": 5}, clientGroups=groups, **spec))
-    allowed, *refused = (answer for _, answer in decisions(site.policy, file))
+    allowed, *refused = (answer for *_, answer in decisions(site.policy, file))
     assert (allowed.epochs, allowed.local_steps) == (2, None)
     assert [str(error).partition(":")[0] for error in refused] == ["limits.epochsPerRound", "limits.stepsPerRound"]
     training = read_plan(file, "a").training  # from which the check forecasts epsilon

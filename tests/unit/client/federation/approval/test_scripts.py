@@ -49,7 +49,7 @@ def test_the_check_of_a_manifest_sees_the_arguments(site, tmp_path):
     site.edit(trainers=["train.py"], approval="Policy")
     groups = [{"name": "a", "trainer": "train.py"}, {"name": "b", "trainer": "train.py", "args": ["other"]}]
     file = write_manifest(tmp_path, manifest("j", model={"name": "m"}, data={"name": "patients"}, clientGroups=groups))
-    assert [isinstance(answer, RefusedError) for _, answer in decisions(site.policy, file)] == [False, True]
+    assert [isinstance(answer, RefusedError) for *_, answer in decisions(site.policy, file)] == [False, True]
 
 
 def test_a_person_approves_the_file_with_its_arguments(site):

@@ -10,6 +10,7 @@ from typing import cast
 
 from fedjob_client._checks.member import example_lines, surveyed_examples
 from fedjob_client._differential.support import check_settings
+from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol.config import ClientConfig, ModelConfig
@@ -21,7 +22,8 @@ from fedjob_workloads._finetuning.trainers.bases import verified
 
 def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str]:
     """Describe the base and the examples; raise `ClientError`. ``state`` finds the site's state directory."""
-    libraries.require(libraries.TRAINING, f"model {config.model.name}")
+    if not trains_in_pod(site):
+        libraries.require(libraries.TRAINING, f"model {config.model.name}")
     if config.privacy and config.privacy.differential:
         check_settings(config, config.privacy.differential.unit)
     trainer = surveyed_examples(site, config, state)  # reads the examples, but creates no model
