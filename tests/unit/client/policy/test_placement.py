@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client._policy.placement import is_allowed_image, place, pods_for
+from fedjob_client._policy.placement import is_allowed_image, place, pod_warnings, pods_for
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
 from fedjob_client._policy.policy import SiteFile
 from fedjob_client.errors import RefusedError
@@ -20,7 +20,10 @@ POLICY = SiteFile.model_validate(
             "database": {"path": "postgresql://db.internal/ward"},
             "bucket": {"path": "s3://internal/rows.csv"},
             "held-out": {"path": "/data/rows.csv", "testPath": "s3://internal/test.csv"},
-        }
+            "digits": {"name": "mnist"},
+            "own-digits": {"name": "mnist", "path": "/data/mnist"},
+        },
+        "bases": ["team/remote", {"team/copied": "/bases/copied"}],
     }
 )
 
@@ -48,12 +51,36 @@ UNSERVED = [
     {"config": {"data": {"name": "database"}}},
     {"config": {"data": {"name": "bucket"}}},
     {"config": {"data": {"name": "held-out"}}},
+    {"config": {"data": {"name": "digits"}}},
 ]
 
 
 @pytest.mark.parametrize("values", [{}, *NEEDS_OF_A_POD])
 def test_a_job_that_trains_gets_a_pod(values):
     assert place(PODS, POLICY, a_scope(**values)) is PODS
+
+
+def test_the_sites_own_copies_need_no_network():
+    config = {"data": {"name": "own-digits"}, "model": {"name": "image-classifier", "parameters": {"base": "team/copied"}}}
+    assert place(PODS, POLICY, a_scope(config, gpus=1)) is PODS
+
+
+def test_a_base_that_needs_a_download_is_refused_unless_pods_may_have_a_network():
+    scope = a_scope({"model": {"name": "image-classifier", "parameters": {"base": "team/remote"}}})
+    with pytest.raises(RefusedError, match=r"bases: .* cannot download"):
+        place(PODS, POLICY, scope)
+    assert place(PODS.model_copy(update={"waives_isolation": True}), POLICY, scope) is not None
+
+
+def test_the_sites_people_are_warned_of_what_pods_cannot_read():
+    mounts = [{"name": "rows", "mountPath": "/data"}, {"name": "models", "mountPath": "/base"}]
+    template = {"spec": {"containers": [{"volumeMounts": mounts}]}}
+    settings = PodSettings(image="client", template=template, only_for={"rows": ("file",)})
+    warnings = list(pod_warnings(settings, POLICY))
+    subjects = [line.partition(":")[0] for line in warnings]
+    assert subjects == ["database", "bucket", "held-out", "digits", "own-digits", "bases", "bases"]
+    assert "cannot download team/remote" in warnings[-2]
+    assert "do not mount /bases/copied" in warnings[-1]
 
 
 @pytest.mark.parametrize("job", UNSERVED)

@@ -6,12 +6,14 @@ can serve it. The coordinator reads these refusals, so they name neither the sit
 
 import os
 import re
+from collections.abc import Collection, Iterator
+from pathlib import PurePosixPath
 from typing import Final
 
 from fedjob_client._datasets.database_urls import is_database_url
 from fedjob_client._policy.offers import declared_format
 from fedjob_client._policy.pod_settings import PodSettings, read_pod_settings
-from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.policy import SiteData, SitePolicy
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.bases import matching_base
 from fedjob_protocol._federation.job_scope import JobScope
@@ -57,6 +59,9 @@ def place(settings: PodSettings | None, policy: SitePolicy, scope: JobScope) -> 
     if scope.gpus and scope.gpus > settings.max_gpus:
         problem = f"the job asks for {scope.gpus}, and the site allows at most {settings.max_gpus}"
         raise RefusedError(f"gpus: {problem}; ask for fewer, or ask the site to allow more")
+    if _has_remote_base(policy, scope.config) and not settings.waives_isolation:
+        remedy = "ask the site to mount a copy, and to list it as {NAME: FOLDER}"
+        raise RefusedError(f"bases: the site's training pods cannot download the pretrained model; {remedy}")
     return settings
 
 
@@ -75,6 +80,34 @@ def is_allowed_image(image: str, allowed: tuple[str, ...]) -> bool:
     return False
 
 
+def pod_warnings(settings: PodSettings, policy: SitePolicy) -> Iterator[str]:
+    """Yield, for the site's people, the parts of a policy that its training pods cannot use."""
+    remedy = "move it to one of the chart's claims"
+    for name, entry in policy.data.items():
+        if _has_remote_data(policy, name):
+            yield f"{name}: a training pod has no network to read it, so jobs with code, image or gpus are refused"
+            continue
+        for path in _paths(entry):
+            if not _is_mounted(settings, path, [name]):
+                yield f"{name}: its training pods do not mount {path}; {remedy}"
+    for base in policy.bases:
+        if base.folder and not _is_mounted(settings, base.folder, policy.data):
+            yield f"bases: training pods do not mount {base.folder}; {remedy}"
+        elif base.folder is None and not settings.waives_isolation:
+            yield f"bases: training pods cannot download {base.name}; list a mounted copy as {{NAME: FOLDER}}"
+
+
+def _is_mounted(settings: PodSettings, path: str, data_sets: Collection[str]) -> bool:
+    """Return whether the pods of one of some data sets have a path."""
+    for container in settings.template.get("spec", {}).get("containers", ()):
+        for mount in container.get("volumeMounts", ()):
+            users = settings.only_for.get(mount["name"])
+            is_given = users is None or any(name in users for name in data_sets)
+            if is_given and PurePosixPath(path).is_relative_to(mount["mountPath"]):
+                return True
+    return False
+
+
 def _obstacle_to_pod(policy: SitePolicy, scope: JobScope) -> str | None:
     """Return what a training pod cannot do for a job, if anything."""
     config = scope.config
@@ -88,8 +121,6 @@ def _obstacle_to_pod(policy: SitePolicy, scope: JobScope) -> str | None:
         return "use training.vectorize"
     if _has_remote_data(policy, config.data.name):
         return f"read the site's data set {config.data.name} over the network"
-    if _has_remote_base(policy, config):
-        return "download a pretrained model that the site lists without a folder"
     return None
 
 
@@ -100,9 +131,12 @@ def _has_remote_data(policy: SitePolicy, name: str) -> bool:
         return False
     if entry.path is None and declared_format(policy, name) in _DOWNLOADED:
         return True
+    return any(is_database_url(path) or is_object_url(path) for path in _paths(entry))
+
+
+def _paths(entry: SiteData) -> list[str]:
     parameters = entry.model_extra or {}
-    paths = [entry.path, *map(parameters.get, TEST_PATHS)]
-    return any(is_database_url(path) or is_object_url(path) for path in paths if isinstance(path, str))
+    return [path for path in (entry.path, *map(parameters.get, TEST_PATHS)) if isinstance(path, str)]
 
 
 def _has_remote_base(policy: SitePolicy, config: ClientConfig) -> bool:

@@ -59,6 +59,8 @@ OTHER_VALUES = {
     "update_type": "Int8",
     "local_baseline": True,
     "vectorize": True,
+    "gpus": 2,
+    "image": f"example.org/unet@{DIGEST}",
     "baseline": {},
     "training": {"batchSize": 2},
     **dict.fromkeys(["torchrun_processes", "clients", "startup_seconds"], 2),

@@ -7,6 +7,7 @@ code's archive, and the job's folder at the site.
 import re
 from collections.abc import Iterator
 
+from fedjob_client._federation.approval.description import reach_of_code
 from fedjob_client._policy.job_code import code_files, outline, write_files
 from fedjob_client._policy.mandate import Mandate
 from fedjob_protocol._user_code.imports import ImportCertainty
@@ -21,8 +22,11 @@ def review_lines(mandate: Mandate) -> Iterator[str]:
     files = code_files(mandate.folder, digest)
     code = outline(mandate.folder, digest, config)  # its modules and imports
     write_files(files, copy)
-    yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
-    yield "It can send them anywhere, past the policy, secure aggregation and the audit log."
+    if mandate.pods:
+        yield from reach_of_code(mandate.pods)
+    else:
+        yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
+        yield "It can send them anywhere, past the policy, secure aggregation and the audit log."
     yield f"Read it first, in {copy}"
     yield "That is a copy: a change there does not change what runs."
     yield f"Digest of the code: {digest}"
@@ -32,12 +36,16 @@ def review_lines(mandate: Mandate) -> Iterator[str]:
             warning = "; has invisible characters or an odd encoding, which can disguise code"
         yield f"- {name} ({len(content)} bytes{warning})"
     algorithm = config.algorithm.name if config.algorithm else None
+    installation = "the pod's image" if mandate.pods else "the installation at this site"
     for reference in filter(None, (config.trainer, algorithm)):
-        origin = "these files" if code.has(reference) else "the installation at this site"
+        origin = "these files" if code.has(reference) else installation
         yield f"{reference} comes from {origin}."
     if code.libraries:
         yield f"Its import statements name: {', '.join(sorted(code.libraries))}"
-    if missing := code.missing(ImportCertainty.OPTIONAL):  # even libraries that it may do without
+    if mandate.pods:  # the libraries and the Python here say nothing about the image
+        yield from (f"Some imports may not be listed: {error}" for error in code.syntax_errors)
+        yield "Nothing is installed for a job. If the pod's image lacks a library, the job fails there."
+    elif missing := code.missing(ImportCertainty.OPTIONAL):  # even libraries that it may do without
         yield f"This site lacks {', '.join(missing)}, which it may need. Nothing is installed for a job."
 
 

@@ -130,7 +130,7 @@ def _script(config: ClientConfig) -> Iterator[str]:
     yield f"It runs the script {literal(config.trainer)}{launcher}."
     if config.args:
         # In ASCII, so that no letter can be invisible, or pass for another.
-        yield f"Its arguments, which can point it at any file of this site: {json.dumps(config.args)}"
+        yield f"Its arguments, which can point it at any file that it can read: {json.dumps(config.args)}"
     else:
         yield "The script gets no arguments."
     yield "The script decides how long and how it trains. The following settings count only if it reads them."

@@ -13,6 +13,7 @@ from typing import Final
 from fedjob_client._federation.approval.computation import computation_lines
 from fedjob_client._federation.screen import Section, literal, section
 from fedjob_client._policy.mandate import Mandate, differences
+from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client._policy.policy import Allowance, SitePolicy
 from fedjob_client._program.sends import announced_facts
 from fedjob_protocol._federation.job_scope import JobScope
@@ -32,9 +33,10 @@ _RISK_OF_ALLOWANCE: Final = {
 def described(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -> list[Section]:
     """Describe a job; with a mandate, also its effect at this site."""
     sections = section("What it computes", computation_lines(analysis, policy, mandate))
+    sections += section("Where it runs", _place(analysis, mandate), needs_attention=analysis.image is not None)
     sections += section("With whom", _partners(analysis))
     if mandate is not None:
-        sections += section("What leaves this site", _sent(analysis, policy))
+        sections += section("What leaves this site", _sent(analysis, policy, has_pod=mandate.pods is not None))
         sections += section("How that is protected", _protection(policy, mandate))
     return sections
 
@@ -42,7 +44,15 @@ def described(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -
 def runs_foreign_code(analysis: JobScope) -> bool:
     """Return whether code that is not fedjob's would read the site's data."""
     config = analysis.config
-    return bool(analysis.code or config.trainer or config.site_algorithm.name not in STRATEGIES)
+    return bool(analysis.code or analysis.image or config.trainer or config.site_algorithm.name not in STRATEGIES)
+
+
+def reach_of_code(pods: PodSettings) -> Iterator[str]:
+    """Yield what code in a training pod can do."""
+    yield "Code in that pod can read all data that are mounted there, also withheld columns and other data sets."
+    if pods.waives_isolation:
+        yield "If the pod has a network, it can send them anywhere, past secure aggregation and the audit log."
+    yield "It can hide them in its updates, metrics or timing, even under secure aggregation."
 
 
 def warnings_of(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
@@ -93,6 +103,26 @@ def _readable(analysis: JobScope) -> JobScope:
     return analysis.model_copy(update={"config": config})
 
 
+def _place(analysis: JobScope, mandate: Mandate | None) -> Iterator[str]:
+    pods = mandate.pods if mandate else None
+    if pods and pods.waives_isolation:
+        yield "It trains in a pod of its own, without the site's key."
+        yield "That pod may have a network, since this site has waived the test that it has none."
+    elif pods:
+        yield "It trains in a pod of its own, without the site's key, and without a network."
+    elif mandate and runs_foreign_code(analysis):
+        yield "It runs on this computer, beside the site's key, and with its network."
+    if analysis.image:
+        yield f"Image, chosen by the job: {analysis.image}"
+        yield "An image cannot be read like code. It decides all that runs in the pod, even for a built-in model."
+        yield "Approve it only if you trust whoever has built it, and have compared its digest with them."
+    elif pods:
+        yield f"Image, the site's own: {pods.image}"
+    if analysis.gpus:
+        limit = ", or fewer if this computer has fewer" if mandate and not pods else ""
+        yield f"GPUs: {analysis.gpus}{limit}"
+
+
 def _partners(analysis: JobScope) -> Iterator[str]:
     yield f"Sites: {', '.join(analysis.sites)}"
     if analysis.min_sites < len(analysis.sites):
@@ -104,12 +134,12 @@ def _partners(analysis: JobScope) -> Iterator[str]:
     yield "The coordinator and all these sites get the final model and the report."
 
 
-def _sent(analysis: JobScope, policy: SitePolicy) -> Iterator[str]:
+def _sent(analysis: JobScope, policy: SitePolicy, *, has_pod: bool = False) -> Iterator[str]:
     if runs_foreign_code(analysis):
         yield "Code that is not fedjob's decides that. If it is honest, it sends only this:"
     else:
         yield "The rows stay here. These statistics are computed from them, and go to the coordinator:"
-    facts = announced_facts(policy, analysis)
+    facts = announced_facts(policy, analysis, has_pod=has_pod)
     for line in what_leaves(facts):
         yield f"- {line}"
     yield from caveats(facts)
@@ -122,11 +152,14 @@ def _protection(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     yield from _aggregation_risks(privacy, policy, mandate)
     yield from policy_of(config).risks(config)
     yield from _noise(privacy, evaluates=mandate.analysis.evaluates)
-    if runs_foreign_code(mandate.analysis):
+    if not runs_foreign_code(mandate.analysis):
+        rules = "The project's rules apply" if mandate.project else "The site's policy applies whatever you approve"
+        yield f"{rules}, and each message has a line in the audit log."
+    elif mandate.pods:
+        yield "The site masks and logs the pod's answers, but cannot verify them, nor any noise that the pod has to add."
+        yield from reach_of_code(mandate.pods)
+    else:
         yield "Code that is not fedjob's can get around these protections, the site's policy and the audit log."
-        return
-    rules = "The project's rules apply" if mandate.project else "The site's policy applies whatever you approve"
-    yield f"{rules}, and each message has a line in the audit log."
 
 
 def _masks(privacy: Privacy) -> Iterator[str]:

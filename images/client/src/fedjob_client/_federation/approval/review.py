@@ -41,6 +41,7 @@ from fedjob_client._policy.audit import ROW_COUNT
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
+from fedjob_client._policy.member_wait import read_wait
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError
@@ -284,7 +285,7 @@ class Review:
             "name": notice.name,
             "state": notice.state,
             "verdict": Verdict.UNANSWERED if ended_unanswered else assessment.verdict,
-            "message": assessment.message or self._refusal(record) or notice.message,
+            "message": assessment.message or self._refusal(record) or _pod_wait(assessment) or notice.message,
             "analysis": notice.analysis,
             "results": str(results) if has_own_results else None,
         }
@@ -368,7 +369,8 @@ class Review:
             sections += section("It asks for an exception", lines, needs_attention=True)
         sections += described(analysis, policy, mandate)
         if mandate and analysis.code:
-            sections += section("Code that would run on this computer", review_lines(mandate), needs_attention=True)
+            place = "in its pod" if mandate.pods else "on this computer"
+            sections += section(f"Code that would run {place}", review_lines(mandate), needs_attention=True)
         if record.is_open:
             rosters = other_rosters(self._store, record, analysis)
             sections += section("What it reveals together with earlier jobs", rosters, needs_attention=True)
@@ -433,6 +435,11 @@ def _usable_columns(mandate: Mandate) -> tuple[str, ...] | None:
     if mandate.columns is None or runs_foreign_code(mandate.analysis):
         return mandate.columns
     return tuple(filter(column_filter(mandate.config), mandate.columns))
+
+
+def _pod_wait(assessment: Assessment) -> str | None:
+    wait = read_wait(assessment.mandate.folder) if assessment.mandate else None
+    return wait.in_words() if wait else None
 
 
 def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:

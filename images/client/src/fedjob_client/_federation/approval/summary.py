@@ -31,8 +31,14 @@ def summary_lines(record: JobRecord, policy: SitePolicy, mandate: Mandate | None
 
 
 def _with_code(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
-    yield "What runs: code that is not fedjob's. There is no sandbox, and your rules do not bind it."
-    yield "What leaves: whatever that code sends, to anyone. It can read all of this user's files."
+    if pods := mandate.pods:
+        code = "the job's own image" if mandate.analysis.image else "code that is not fedjob's"
+        receiver = "perhaps to anyone" if pods.waives_isolation else "to the coordinator"
+        yield f"What runs: {code}, in a pod without your key. Your rules on rows and columns do not bind it."
+        yield f"What leaves: whatever that code puts into its answers, {receiver}. It can read all mounted data."
+    else:
+        yield "What runs: code that is not fedjob's. There is no sandbox, and your rules do not bind it."
+        yield "What leaves: whatever that code sends, to anyone. It can read all of this user's files."
     yield "The job claims the following, which only its code can confirm:"
     yield from (f"  {line}" for line in purpose_and_columns(policy, mandate))
 

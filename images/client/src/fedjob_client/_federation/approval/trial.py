@@ -39,7 +39,8 @@ def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> tuple[lis
     analysis = mandate.analysis
     if analysis.code:
         return ["The job was not tried, since that would run its code."], None
-    if has_own_code(mandate.config) and threading.current_thread() is not threading.main_thread():
+    runs_code_here = has_own_code(mandate.config) and mandate.pods is None
+    if runs_code_here and threading.current_thread() is not threading.main_thread():
         # The trial's working folder would be that of all threads of the steward's page.
         return ["The job was not tried, since it runs the site's code. `fedjob-client show` tries it."], None
     prepare_environment(os.environ)  # has to come before NumPy is imported

@@ -5,6 +5,7 @@ first section is built from the very *offer* that goes into the catalogue. The o
 summarise the site's files and never leave it.
 """
 
+import os
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
@@ -19,6 +20,8 @@ from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_ter
 from fedjob_client._federation.offer.withholding import without_personal_values
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.offers import EXAMPLES
+from fedjob_client._policy.placement import pod_warnings
+from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._policy.workload import all_policies
@@ -56,6 +59,8 @@ def _warnings(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: 
     for name in policy.data:
         for line in DataWarnings(policy, name, command).of(profiles.get(name)):
             yield f"{name}: {line}"
+    if pods := read_pod_settings(os.environ):
+        yield from pod_warnings(pods, policy)
     for project in policy.statistics.allow_overlap_with if policy.statistics else ():
         yield f"jobs may sum the rows of {project}, which can show other sites' patients (statistics.allowOverlapWith)"
 

@@ -133,6 +133,8 @@ def _sentence(entry: Entry) -> str:
     details = (entry.analysis or {}) | (entry.told or {})
     if _is_by_person(entry):
         return f"A person {_decision(entry)} (account {details['user']})"
+    if entry.task == "decision" and "waitsFor" in details:
+        return f"Told the hub what the training pod waits for: {details['waitsFor']}"
     if entry.task == "decision":
         verdict = str(details.get("verdict"))
         answer = "the results have arrived" if details.get("hasResults") else _ANSWERS.get(verdict, verdict)
