@@ -61,7 +61,10 @@ def test_a_job_that_trains_gets_a_pod(values):
 
 
 def test_the_sites_own_copies_need_no_network():
-    config = {"data": {"name": "own-digits"}, "model": {"name": "image-classifier", "parameters": {"base": "team/copied"}}}
+    config = {
+        "data": {"name": "own-digits"},
+        "model": {"name": "image-classifier", "parameters": {"base": "team/copied"}},
+    }
     assert place(PODS, POLICY, a_scope(config, gpus=1)) is PODS
 
 

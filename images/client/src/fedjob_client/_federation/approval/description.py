@@ -156,7 +156,7 @@ def _protection(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
         rules = "The project's rules apply" if mandate.project else "The site's policy applies whatever you approve"
         yield f"{rules}, and each message has a line in the audit log."
     elif mandate.pods:
-        yield "The site masks and logs the pod's answers, but cannot verify them, nor any noise that the pod has to add."
+        yield "The site logs the pod's answers and adds any masks. It can verify neither the answers nor any noise."
         yield from reach_of_code(mandate.pods)
     else:
         yield "Code that is not fedjob's can get around these protections, the site's policy and the audit log."
