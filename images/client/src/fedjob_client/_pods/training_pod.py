@@ -50,6 +50,7 @@ class TrainingPod:
         self._lock = threading.Lock()
         self._timer: threading.Timer | None = None
         self._is_closed = False
+        self._is_released = False
         self._wait: MemberWait | None = None
         self._loading_since: float | None = None
         self._started_at = 0.0
@@ -75,6 +76,7 @@ class TrainingPod:
 
     def release(self) -> None:
         """Delete the pod as soon as it has no work. This does not block."""
+        self._is_released = True
         self._end_after(0)
 
     def close(self) -> None:
@@ -94,12 +96,14 @@ class TrainingPod:
     def _with_pod(self, ask: Callable[[Conversation], Result], call: Call) -> Result:
         with self._lock:
             self._end_after(None)
+            self._is_released = False
             try:
                 return self._until_answered(ask, call)
             finally:
                 self._loading_since = None
                 self._tell(None)
-                self._end_after(None if self.facts.holds_state else self._idle_seconds)
+                idle_seconds = None if self.facts.holds_state else self._idle_seconds
+                self._end_after(0 if self._is_released else idle_seconds)
 
     def _until_answered(self, ask: Callable[[Conversation], Result], call: Call) -> Result:
         crashes = 0
