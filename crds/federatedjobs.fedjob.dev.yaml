@@ -2524,6 +2524,11 @@ spec:
                           description: The site's reason for a rejection or a refusal; only for the first 10 sites.
                           type: string
                           maxLength: 1024
+                        waitsFor:
+                          description: 'Why the site does not train: Joining, Connection, Answer, Approval, Keys, Policy or
+                            OtherJobs; for its training pod: Queue, Gpu, Node, Image, Start, or Pod for any other cause.'
+                          type: string
+                          maxLength: 1024
                       required:
                       - name
                     x-kubernetes-list-type: atomic
@@ -2559,6 +2564,12 @@ spec:
                     maxLength: 64
                   waitingSince:
                     description: Set while a job that has started waits for sites. This uses no attempts, and extends activeDeadlineSeconds.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  heldUpSince:
+                    description: The same while the round or its evaluation needs a site whose training pod waits. The other
+                      sites work on.
                     type: string
                     format: date-time
                     maxLength: 64
@@ -2767,6 +2778,10 @@ spec:
                     maxLength: 1024
                   gpus:
                     description: Held and requested GPUs, such as 20/20.
+                    type: string
+                    maxLength: 1024
+                  waiting:
+                    description: 'The sites of a federation that do not train, and what each waits for, such as `north: GPU`.'
                     type: string
                     maxLength: 1024
               metrics:
@@ -4130,3 +4145,7 @@ spec:
       type: string
       jsonPath: .status.reason
       description: Why the job is in its state.
+    - name: WAITING
+      type: string
+      jsonPath: .status.summary.waiting
+      description: The sites that do not train, and what each waits for.

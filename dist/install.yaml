@@ -120,6 +120,10 @@ spec:
       jsonPath: .status.reason
       name: REASON
       type: string
+    - description: The sites that do not train, and what each waits for.
+      jsonPath: .status.summary.waiting
+      name: WAITING
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -3062,6 +3066,12 @@ spec:
                     description: 'For a complete job: true once the hub has the report,
                       false if it cannot be built.'
                     type: boolean
+                  heldUpSince:
+                    description: The same while the round or its evaluation needs
+                      a site whose training pod waits. The other sites work on.
+                    format: date-time
+                    maxLength: 64
+                    type: string
                   initFrom:
                     description: Digest of the initial model in the analysis.
                     maxLength: 71
@@ -3107,6 +3117,13 @@ spec:
                           description: NotJoined, Unanswered, AwaitingApproval, AwaitingKeys,
                             Approved, Rejected (by a person), Refused (by its policy)
                             or Removed.
+                          maxLength: 1024
+                          type: string
+                        waitsFor:
+                          description: 'Why the site does not train: Joining, Connection,
+                            Answer, Approval, Keys, Policy or OtherJobs; for its training
+                            pod: Queue, Gpu, Node, Image, Start, or Pod for any other
+                            cause.'
                           maxLength: 1024
                           type: string
                       required:
@@ -4099,6 +4116,11 @@ spec:
                     type: string
                   rounds:
                     description: Committed and total rounds, such as 4/10.
+                    maxLength: 1024
+                    type: string
+                  waiting:
+                    description: 'The sites of a federation that do not train, and
+                      what each waits for, such as `north: GPU`.'
                     maxLength: 1024
                     type: string
                 type: object

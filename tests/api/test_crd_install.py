@@ -102,17 +102,23 @@ def test_columns(api_server, namespace, job):
     status = {
         "phase": "Running",
         "reason": "RoundInProgress",
-        "summary": {"rounds": "4/10", "clients": "20/20", "metric": "accuracy 0.9120", "gpus": "3/20"},
+        "summary": {
+            "rounds": "4/10",
+            "clients": "20/20",
+            "metric": "accuracy 0.9120",
+            "gpus": "3/20",
+            "waiting": "a: GPU",
+        },
         "currentRound": {"number": 5, "attempt": 2},
     }
     api_server.request("PATCH", f"{job}/status", {"status": status}, content_type=MERGE).ok()
     assert table(api_server, "federatedjobs", namespace) == [
-        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON"],
-        ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "RoundInProgress"],
+        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON", "WAITING"],
+        ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "RoundInProgress", "a:", "GPU"],
     ]
     assert table(api_server, "fj", namespace, "--output=wide") == [
-        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "GPUS", "ATTEMPT", "REASON"],
-        ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "3/20", "2", "RoundInProgress"],
+        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "GPUS", "ATTEMPT", "REASON", "WAITING"],
+        ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "3/20", "2", "RoundInProgress", "a:", "GPU"],
     ]
 
 

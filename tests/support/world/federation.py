@@ -10,6 +10,7 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import partial
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -26,7 +27,7 @@ from fedjob_operator._ports import CallError
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._federation.admin_api import LEASE_SECONDS, Announcement, FederationView, HubAccess, JobView
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.jobs import JobFile, JobState, Verdict
+from fedjob_protocol._federation.jobs import JobFile, JobState, PodWait, Verdict
 from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE, identity_secret
 from fedjob_protocol.aggregator_api import Member, ReplacedClients
 from tests.support.builders import EPOCH, digest_of
@@ -56,6 +57,13 @@ class Site:
     """The one that its member runs."""
     member: WholeClient | None = None
     since: datetime = EPOCH
+    lacks: PodWait | None = None
+    """What a new training pod would wait for. The member needs one to load the job, and for each new step."""
+    waits_for: PodWait | None = None
+    """The same, once the member has asked for a pod."""
+    slowed_by: float = 0.0
+    """Seconds that the step after a wait takes longer."""
+    is_loaded: bool = False
 
 
 class SimulatedHub:
@@ -193,6 +201,7 @@ class FederationWorld(WholeWorld):
         self.statuses: list[FederatedJobStatus] = []
         self.tasks: list[Any] = []
         self._triggers: list[Any] = []
+        self._loadings: dict[str, asyncio.Task[None]] = {}
 
     def when(self, condition: Any, effect: Any, seconds: float = 0.0) -> None:
         """Do something once, some time after the first status that meets a condition."""
@@ -239,6 +248,7 @@ class FederationWorld(WholeWorld):
             site.member.kill()
             self.network.detach(name)
         site.analysis, site.member = analysis, None
+        site.waits_for, site.is_loaded = None, False
         self.simulation.soon(lambda: self._start_member(name, site), most=3.0)
 
     def _start_member(self, name: str, site: Site) -> None:
@@ -259,6 +269,29 @@ class FederationWorld(WholeWorld):
                 self.hub.change(name, is_connected=True)
 
         member.at_step = may_crash
+        member.hold_trainer(partial(self._await_pod, name, site))
+
+    async def _await_pod(self, name: str, site: Site) -> None:
+        member = site.member
+        while site.lacks and site.member is member:
+            if site.waits_for != site.lacks:
+                self.hub.change(name, waits_for=site.lacks)
+            await asyncio.sleep(1.0)
+        if site.waits_for and site.member is member:
+            self.hub.change(name, waits_for=None)
+            await asyncio.sleep(site.slowed_by)
+
+    async def _load(self, name: str, site: Site) -> None:
+        """Load the job in the background, and answer after a while that it is not loaded yet."""
+        if site.lacks and not site.is_loaded:
+            self.invariants.loading.add(self._indices[name])
+            if name not in self._loadings or self._loadings[name].done():
+                self._loadings[name] = asyncio.create_task(self._await_pod(name, site))
+            await asyncio.wait([self._loadings[name]], timeout=45.0)
+            if site.lacks:
+                raise CallError("the job is being loaded", code=ErrorCode.UNAVAILABLE)
+        site.is_loaded = True
+        self.invariants.loading.discard(self._indices[name])
 
     # The relay
 
@@ -279,6 +312,7 @@ class FederationWorld(WholeWorld):
         pod = replace(action.pod, url=f"http://{name}")
         if isinstance(action, actions.ConfigureClient):
             require(action.config == site.analysis.config_of(name), f"{name} gets another configuration")
+            await self._load(name, site)
             return await self._direct.perform(actions.FetchInfo(pod=pod))
         if isinstance(action, actions.StartTask | actions.AskClients):
             mandate = Mandate(site=name, analysis=site.analysis, folder=self._disks.folder, rule=None)

@@ -66,6 +66,8 @@ class Invariants:
         self._job = job
         self._num_clients = num_clients
         self._late: tuple[int, ...] = ()
+        self.loading: set[int] = set()
+        """The members that wait for a pod to load the job in. No round selects them."""
         self._intents: dict[Intent, tuple[int, ...]] = {}
         self._drawn: dict[tuple[int, int], tuple[int, ...]] = {}
         self._trained = Counter[tuple[str, int, int]]()
@@ -172,7 +174,8 @@ class Invariants:
         drawn = self._drawn.get((number, resample))
         if drawn is None:
             self._late = status.clients.late_indices
-            drawn = self._drawn[number, resample] = self._select(number, resample, status.clients.lost_indices)
+            absent = (*status.clients.lost_indices, *self.loading)
+            drawn = self._drawn[number, resample] = self._select(number, resample, absent)
         left_out = tuple(entry.client for entry in status.clients.silent or () if entry.left_out)
         if left_out and current.selected != drawn:  # the next in rank takes its place
             absent = status.clients.lost_indices + left_out

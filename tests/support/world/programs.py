@@ -7,7 +7,7 @@ Only sockets, credentials and threads are replaced.
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import Context, ContextVar
 from functools import cache, partial
@@ -100,6 +100,18 @@ class WholeClient:
         with patch.object(trainer_thread, "ThreadPoolExecutor", lambda *_, **__: self.new_thread()):
             self.service = Service(settings, job, Session(network, self._sending), _shared_metrics())
         self._threads[0].longest_seconds = TURN_SECONDS
+
+    def hold_trainer(self, wait: Callable[[], Awaitable[None]]) -> None:
+        """Let each new computation of an answer wait first, as for a training pod."""
+        run = self.service.worker.run
+
+        async def held(function: Callable[[], Any]) -> Any:
+            module = getattr(function, "func", function).__module__
+            if not module.startswith("fedjob_client._secure"):  # masks need no pod
+                await wait()
+            return await run(function)
+
+        self.service.worker.run = held
 
     def new_thread(self) -> VirtualThread:
         """Return a thread that ends with this program."""

@@ -58,6 +58,9 @@ _TOO_OLD: Final = {
     r'unknown field "\S*\.(args|torchrunProcesses)"|\.trainer: Invalid value': (
         f"this cluster's fedjob cannot run scripts; {_UPGRADE}"
     ),
+    r"\.(gpus|image): Forbidden: is not allowed for external groups(?!, except)": (
+        f"this cluster's fedjob cannot give sites gpus or an image; {_UPGRADE}"
+    ),
     r'unknown field "spec\.privacy': WITHOUT_PRIVACY,
     r'unknown field "\S*external\.federation': WITHOUT_FEDERATIONS,
 }

@@ -39,6 +39,7 @@ from fedjob_operator._core.state.clients import clients_per_pod, indexed_title
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_protocol._codes.reasons import HEALTHY, Reason
+from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.aggregator_api import LoggedFailure
 
@@ -375,6 +376,8 @@ def _verdicts(job: FederatedJob) -> list[str]:
     pairs = []
     for site in sites:
         verdict = site.verdict or "not asked yet"
+        if site.verdict == Verdict.APPROVED and site.waits_for:
+            verdict += f", waits for {site.waits_for}"
         pairs.append((site.name, f"{verdict}: {site.message}" if site.message else verdict))
     return [f"{names}: {verdict}" for verdict, names in by_finding(pairs).items()]
 

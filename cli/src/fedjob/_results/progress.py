@@ -234,6 +234,8 @@ def slow_round(status: FederatedJobStatus, now: datetime) -> str | None:
     usual = usual_seconds(status)
     if current is None or current.state is not IntentState.OPEN or current.started_at is None:
         return None
+    if status.federation and status.federation.held_up_since:  # the cause is known, and no deadline counts
+        return None
     spent = (now - current.started_at).total_seconds()
     threshold = SLOW_WITHOUT_HISTORY if usual is None else max(SLOW_SECONDS, SLOW * usual)
     if spent < threshold:

@@ -359,6 +359,8 @@ class Summary(Answer):
     """The objective's metric, such as accuracy 0.9120."""
     gpus: Text = ""
     """Held and requested GPUs, such as 20/20."""
+    waiting: Text | None = None
+    """The sites of a federation that do not train, and what each waits for, such as `north: GPU`."""
 
 
 class BaselineStatus(Answer):
@@ -550,6 +552,9 @@ class SiteVerdict(Answer):
     or Removed."""
     message: Text | None = None
     """The site's reason for a rejection or a refusal; only for the first 10 sites."""
+    waits_for: Text | None = None
+    """Why the site does not train: Joining, Connection, Answer, Approval, Keys, Policy or OtherJobs; for its training
+    pod: Queue, Gpu, Node, Image, Start, or Pod for any other cause."""
 
 
 class JobFederation(Answer):
@@ -573,6 +578,8 @@ class JobFederation(Answer):
     """Time at which the hub admitted this analysis; unset while it does not."""
     waiting_since: Time | None = None
     """Set while a job that has started waits for sites. This uses no attempts, and extends activeDeadlineSeconds."""
+    held_up_since: Time | None = None
+    """The same while the round or its evaluation needs a site whose training pod waits. The other sites work on."""
     continued_at: Time | None = None
     """End of the last such wait. Time limits count from here at the earliest."""
     has_report: Bool | None = None
@@ -581,6 +588,11 @@ class JobFederation(Answer):
     """True once the hub knows the end of the job, and has the model of a complete one; false if it never will."""
     message: Text | None = None
     """For a finished job: why the sites lack results."""
+
+    @property
+    def is_waiting(self) -> bool:
+        """True while the job waits for sites, or for their training pods."""
+        return self.waiting_since is not None or self.held_up_since is not None
 
     @property
     def names(self) -> tuple[str, ...]:

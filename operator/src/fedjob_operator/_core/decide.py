@@ -90,11 +90,12 @@ from fedjob_operator._core.state.conditions import (
 )
 from fedjob_operator._core.state.context import LOCAL, Context, Platform, Step
 from fedjob_operator._core.state.observed import Observed, PodPhase, PodView, after
-from fedjob_operator._core.state.sites import num_gone
+from fedjob_operator._core.state.sites import num_gone, with_awaited
 from fedjob_operator._core.steps.absence import heed_absence
 from fedjob_operator._core.steps.budget import with_committed_epsilon
 from fedjob_operator._core.steps.csv_columns import compare_columns
 from fedjob_operator._core.steps.divergence import diverges, last_non_finite_loss
+from fedjob_operator._core.steps.held_up import with_wait_reason
 from fedjob_operator._core.steps.intents import intend, recover
 from fedjob_operator._core.steps.progress import without_stale_progress
 from fedjob_operator._core.steps.rounds import drive
@@ -164,6 +165,8 @@ def _decide_job(context: Context) -> Step:
     status = _with_spec(job, hold_completion(context, step.status))
     if is_finished(status):
         status = with_resume_hint(context, status)
+    needs_sites = not (is_finished(status) or is_suspended(status) or training_end(status))
+    status = with_awaited(context, status, needs_sites=needs_sites)
     status = without_stale_progress(describe(job, status))
     return step if status is step.status else replace(step, status=status)
 
@@ -342,7 +345,7 @@ def _advance(context: Context) -> Step:
     waiting = await_gpus(context) or await_sites(context) or heed_absence(context)
     step = waiting or Step(status=status)
     if status.current_round is not None and not waiting:
-        step = drive(context, status.current_round, state)
+        step = with_wait_reason(context, drive(context, status.current_round, state))
         if waits_in_vain(context, step.status):
             return failed(context, step.status, *cause_of_loss(context))
     if context.has_standbys:

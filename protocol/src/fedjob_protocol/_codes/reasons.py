@@ -180,6 +180,15 @@ class Reason(StrEnum):
         "The message says what each site lacks. A site sees the job with `fedjob-client jobs`.",
         Trait.BEFORE_PODS,
     )
+    WAITING_AT_SITE = (
+        "WaitingAtSite",
+        (
+            "The job needs a site whose training pod waits in a queue, for a GPU, a node or its image, or is still "
+            "starting. This uses no attempts and no deadlines."
+        ),
+        "The job continues by itself. The site sees the details with `fedjob-client jobs`.",
+        Trait.BEFORE_PODS | Trait.ACTIONABLE,
+    )
     HUB_UNREACHABLE = (
         "HubUnreachable",
         "The hub of the federation does not answer, or answers with an error; the job continues when it is back.",

@@ -109,6 +109,8 @@ class Participation(Answer):
     """True if earlier jobs take all of its ``limits.jobs``."""
     is_queued: bool = Field(default=False, exclude_if=is_absent)
     """True if another job of the same project comes first."""
+    waits_for: Name | None = Field(default=None, exclude_if=is_absent)
+    """What its training pod waits for: Queue, Gpu, Node, Image or Start. A newer site may know more words."""
     has_results: bool = False
 
 

@@ -5,7 +5,7 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import Participation
-from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._federation.jobs import PodWait, Verdict
 from fedjob_protocol._federation.project_api import ProjectSite
 
 _WAITS: Final[Mapping[Verdict, tuple[str, str]]] = {
@@ -15,6 +15,43 @@ _WAITS: Final[Mapping[Verdict, tuple[str, str]]] = {
     Verdict.AWAITING_KEYS: ("keys not confirmed yet", "fedjob-client confirm"),
 }
 """For each verdict with which a job waits: its wording, and the command to suggest if the site gives no reason."""
+_OTHER_WAIT: Final = "Pod"
+POD_WAITS: Final[Mapping[str, str]] = {
+    PodWait.QUEUE: "its training pod waits in the site's queue",
+    PodWait.GPU: "its training pod waits for a GPU",
+    PodWait.NODE: "its training pod waits for a node",
+    PodWait.IMAGE: "its training pod waits for its image",
+    PodWait.START: "its training pod is starting",
+    _OTHER_WAIT: "its training pod waits",
+}
+_AWAITED: Final[Mapping[Verdict, str]] = {
+    Verdict.NOT_JOINED: "Joining",
+    Verdict.AWAITING_APPROVAL: "Approval",
+    Verdict.AWAITING_KEYS: "Keys",
+    Verdict.REFUSED: "Policy",
+}
+
+
+def awaited_at(site: Participation) -> str | None:
+    """Return the first obstacle of a site in one word; ``None`` if it is ready, or will never take part."""
+    if site.verdict in (Verdict.REJECTED, Verdict.REMOVED):
+        return None
+    if site.verdict in _AWAITED:
+        return _AWAITED[site.verdict]
+    if not site.is_connected:
+        return "Connection"
+    if site.verdict is Verdict.UNANSWERED:
+        return "Answer"
+    if site.is_busy or site.is_queued:
+        return "OtherJobs"
+    if site.waits_for is None:
+        return None
+    return site.waits_for if site.waits_for in POD_WAITS else _OTHER_WAIT
+
+
+def pod_obstacle(word: str) -> str:
+    """Return the wording of a `PodWait`. A word that this release does not know is a site's own text, and not shown."""
+    return POD_WAITS.get(word, POD_WAITS[_OTHER_WAIT])
 
 
 def obstacle_of(site: Participation) -> str:
@@ -33,6 +70,8 @@ def obstacle_of(site: Participation) -> str:
         obstacles.append("busy with other jobs (limits.jobs)")
     if site.is_queued:
         obstacles.append("busy with another analysis of the project")
+    if site.waits_for:
+        obstacles.append(pod_obstacle(site.waits_for))
     return " and ".join(obstacles)
 
 

@@ -70,14 +70,17 @@ def job_view(job: HubJob, members: Membership, connected: AbstractSet[str], gran
     def participation(site: str) -> Participation:
         verdict, message = job.verdict(site, members)
         decided = job.decision_of(site, members)
+        is_admitted = job.runs_at(site, members)
+        has_member = is_admitted and site in connected  # only then is the site's last report still true
         return Participation(
             name=site,
             verdict=verdict,
             message=message,
             is_connected=site in connected,
-            is_admitted=job.runs_at(site, members),
+            is_admitted=is_admitted,
             is_busy=site in grant.busy,
             is_queued=grant.is_queued,
+            waits_for=decided.decision.waits_for if decided and has_member else None,
             has_results=bool(decided and decided.has_results),
         )
 

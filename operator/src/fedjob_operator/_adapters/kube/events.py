@@ -59,7 +59,7 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
         text = f"{before.phase} -> {after.phase}" + (f": {message}" if message else "")
         reportable.append(Change(reason=reason, message=text, is_warning=after.phase in _TROUBLED))
     elif after.reason != before.reason and reason not in EXPECTED:
-        reportable.append(Change(reason=reason, message=message, is_warning=True))
+        reportable.append(Change(reason=reason, message=message, is_warning=reason != Reason.WAITING_AT_SITE))
     new_stops = [stop for stop in after.stopped_pods or () if stop not in (before.stopped_pods or ())]
     stops = {stop.reason: stop for stop in new_stops}  # one for each reason
     reportable += [Change(reason=stop.reason, message=stop_message(stop), is_warning=True) for stop in stops.values()]
@@ -84,8 +84,9 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
 
 
 def _new_attempt(status: FederatedJobStatus, now: CurrentRound, then: CurrentRound) -> Change:
-    """Return the Event of a further attempt, which is no warning if the job was suspended during the one before."""
-    if then.started_at and status.released_at and then.started_at < status.released_at:
+    """Return the Event of a further attempt, which is no warning if the job was suspended or waited for sites."""
+    continued_at = status.federation.continued_at if status.federation else None
+    if then.started_at and any(then.started_at < end for end in (status.released_at, continued_at) if end):
         return Change(reason=Reason.RESUMED, message=f"continuing with round {now.number}", is_warning=False)
     text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
     return Change(reason="RoundRetried", message=text, is_warning=True)

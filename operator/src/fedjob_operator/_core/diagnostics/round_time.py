@@ -256,6 +256,9 @@ def _gap(context: Context, record: RoundRecord, previous_commit: datetime, suspe
         return {}
     continued_at = status.giving_way.continued_at if status.giving_way else None
     began_at = max(filter(None, (previous_commit, status.start_time, status.released_at, continued_at)))
+    sites_back_at = status.federation.continued_at if status.federation else None
+    if record.attempt > 1 and sites_back_at and began_at < sites_back_at <= record.started_at:
+        return {Activity.MISSING_PODS: (record.started_at - began_at).total_seconds()}  # no attempt has failed
     seconds = max((record.started_at - began_at).total_seconds(), 0.0)
     if began_at == previous_commit:
         missing = min(_awaited_pods(context, record, previous_commit), seconds)

@@ -11,7 +11,7 @@ A job that has not started waits without pods. One that has started keeps them f
 
 from dataclasses import replace
 
-from fedjob_operator._api.resolve import min_sites
+from fedjob_operator._api.resolve import federation_group, min_sites
 from fedjob_operator._api.status import FederatedJobStatus, JobFederation, SiteVerdict
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.federation.projects import hub_refusal, site_refusal
@@ -26,6 +26,7 @@ from fedjob_operator._core.state.sites import (
     GONE,
     MAX_NAMED,
     MAX_REASON,
+    UNKNOWN_SETTING,
     active_view,
     hub_outage,
     lacks,
@@ -92,7 +93,8 @@ def _verdicts(federation: JobFederation, view: JobView) -> tuple[SiteVerdict, ..
     objecting = [site for site in view.sites if site.message and site.verdict in (*GONE, Verdict.REFUSED)]
     reasons = {site.name: site.message[:MAX_REASON] for site in objecting[:MAX_NAMED]}
     return tuple(
-        SiteVerdict(name=name, verdict=verdicts.get(name), message=reasons.get(name)) for name in federation.names
+        site.model_copy(update={"verdict": verdicts.get(site.name), "message": reasons.get(site.name)})
+        for site in federation.sites
     )
 
 
@@ -115,14 +117,16 @@ def _final_refusal(context: Context, view: JobView) -> Cause | None:
         if is_needed and parties:
             return Cause(reason=reason, message=f"a sealed masked sum needs all its parties; {lacks(parties)}")
     if status.start_time is None and all(site.verdict is Verdict.REFUSED for site in remaining):
-        return Cause(reason=Reason.REFUSED_BY_SITE, message=f"no site accepts the job; {lacks(view.sites)}")
+        message = _with_advice(context, view, f"no site accepts the job; {lacks(view.sites)}")
+        return Cause(reason=Reason.REFUSED_BY_SITE, message=message)
     return None
 
 
 def _cannot_start(context: Context, view: JobView | None) -> bool:
-    """Return whether the hub or sites went away between the admission and the start.
+    """Return whether the hub or sites went away between the admission and the start, or sites wait for their pods.
 
     An attempt to start gets half of its deadline. Then the job goes back to waiting, so that the attempt cannot fail.
+    A member that has got the job goes on loading it meanwhile.
     """
     status = context.status
     startup = context.status.startup
@@ -134,7 +138,8 @@ def _cannot_start(context: Context, view: JobView | None) -> bool:
         return True
     if view is None:  # until the hub answers, no attempt begins, and none is called off
         return startup is None
-    return sum(site.is_admitted and site.is_connected for site in view.sites) < min_sites(context.spec)
+    able = [site for site in view.sites if site.is_admitted and site.is_connected and not site.waits_for]
+    return len(able) < min_sites(context.spec)
 
 
 def hold(context: Context, status: FederatedJobStatus, view: JobView | None = None) -> Step:
@@ -143,10 +148,12 @@ def hold(context: Context, status: FederatedJobStatus, view: JobView | None = No
     assert federation is not None
     cause = hub_outage(context)
     if cause is None:
-        cause = Cause(reason=Reason.AWAITING_APPROVAL, message=_waiting_message(context, federation, view))
+        waits_for_pods = view is not None and view.is_admitted and any(site.waits_for for site in view.sites)
+        reason = Reason.WAITING_AT_SITE if waits_for_pods else Reason.AWAITING_APPROVAL
+        cause = Cause(reason=reason, message=_waiting_message(context, federation, view))
     # An operator that takes over keeps the message until the hub has answered.
     has_no_news = view is None and cause.reason is Reason.AWAITING_APPROVAL
-    keeps_message = has_no_news and status.phase is Phase.AWAITING_APPROVAL
+    keeps_message = has_no_news and (status.phase is Phase.AWAITING_APPROVAL or _waits_without_pods(status))
     if not keeps_message:
         status = progressing(context, status, cause.reason, cause.message, holds=False)
     if status.start_time is not None:
@@ -156,8 +163,12 @@ def hold(context: Context, status: FederatedJobStatus, view: JobView | None = No
         if context.now < until:
             return Step(status=status, wake_at=until)
     status = status.model_copy(update={"startup": None})
-    status = without_pods(context, status, Reason.STARTING, "there are no pods until the hub admits the job")
+    status = without_pods(context, status, Reason.STARTING, "there are no pods until the sites can take part")
     return Step(status=status, actions=release_pods(context))
+
+
+def _waits_without_pods(status: FederatedJobStatus) -> bool:
+    return status.start_time is None and status.startup is None and status.reason == Reason.WAITING_AT_SITE
 
 
 def _waiting_message(context: Context, federation: JobFederation, view: JobView | None) -> str:
@@ -171,9 +182,18 @@ def _waiting_message(context: Context, federation: JobFederation, view: JobView 
     counted = f"{approved} of {len(view.sites)} sites have approved"
     if needed < len(view.sites):
         counted += f", {needed} needed"
-    message = f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}"
-    if "Extra inputs are not permitted" in message:  # a released site's words for a setting that it does not know
-        message += "; a site that does not know a setting may have to upgrade fedjob-client"
+    return _with_advice(context, view, f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}")
+
+
+def _with_advice(context: Context, view: JobView, message: str) -> str:
+    """Add the causes of a refusal that a site cannot know."""
+    if UNKNOWN_SETTING.search(message):
+        return f"{message}; a site that does not know a setting may have to upgrade fedjob-client"
+    group = federation_group(context.spec)
+    is_refused = any(site.verdict is Verdict.REFUSED for site in view.sites)
+    has_code = context.seen.analysis is not None and context.seen.analysis.code is not None
+    if is_refused and not has_code and context.spec.code and group and group.trainer:
+        return f"{message}; the sites get spec.code only if spec.code.groups lists {group.name}"
     return message
 
 

@@ -1,6 +1,7 @@
 """Let a job that has started wait for the members of its sites, without using attempts or deadlines.
 
-Afterwards an open round is repeated with the same participants, as after a restart of the aggregator.
+Afterwards an open round is repeated with the same participants, as after a restart of the aggregator. If only the
+sites' training pods wait, the round stays open, and this module just keeps the time: see ``steps/held_up.py``.
 
 A member is the client process that a federation's site starts for one job. The decision calls `await_sites` in each
 pass, before it drives the round.
@@ -15,8 +16,9 @@ from fedjob_operator._api.status import FederatedJobStatus, JobFederation
 from fedjob_operator._api.types import EvaluationMode, OnQuorumLoss, Phase
 from fedjob_operator._core.state.conditions import missing_clients, progressing
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.observed import Cause, after
-from fedjob_operator._core.state.sites import active_view, hub_outage, lacks, site_indices, with_federation
+from fedjob_operator._core.state.observed import Cause, after, earliest
+from fedjob_operator._core.state.sites import active_view, hub_outage, lacks, pod_waits, site_indices, with_federation
+from fedjob_operator._core.steps.held_up import is_held_up
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.wire import MAX_SAFE_INTEGER
@@ -30,7 +32,7 @@ def await_sites(context: Context) -> Step | None:
         return None
     if federation.waiting_since is None:
         if not _lacks_sites(context):
-            return None
+            return _follow_pod_waits(context, federation)
         status = with_federation(status, waiting_since=context.now)
     until = _waits_until(context, federation)
     if federation.waiting_since and until is not None and context.now >= until:
@@ -44,13 +46,25 @@ def await_sites(context: Context) -> Step | None:
     return Step(status=progressing(context, status, cause.reason, cause.message, holds=False), wake_at=until)
 
 
+def _follow_pod_waits(context: Context, federation: JobFederation) -> Step | None:
+    """Return the step that stores the beginning or the end of a wait for training pods."""
+    if is_held_up(context) == (federation.held_up_since is not None):
+        return None
+    if federation.held_up_since:
+        return Step(status=_continued(context, federation))
+    return Step(status=with_federation(context.status, held_up_since=context.now))
+
+
 def _lacks_sites(context: Context) -> bool:
     """Return whether the job needs more sites for its next step than are connected, and is to wait for them."""
     spec = context.spec
     current = context.status.current_round
-    if not context.pods.disconnected or spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL:
+    absent = _loading(context)
+    if spec.round_policy.on_quorum_loss is not OnQuorumLoss.FAIL:
+        absent |= context.pods.disconnected
+    if not absent:
         return False
-    present = set(site_indices(context.job).values()).intersection(context.pods.wanted) - context.pods.disconnected
+    present = set(site_indices(context.job).values()).intersection(context.pods.wanted) - absent
     view = context.view(current.number) if current else None
     if view and view.record:  # the round is committed, so sites are needed only to evaluate it
         is_pending = view.record.expects_evaluation and view.state is not RoundState.EVALUATED
@@ -58,8 +72,13 @@ def _lacks_sites(context: Context) -> bool:
             return False
     elif view and view.state is not RoundState.ABANDONED and not is_secure(spec):
         # A site that has sent its update may leave. With secure aggregation, it still has to help unmask the sum.
-        present |= context.pods.disconnected.intersection(view.reported)
+        present |= absent.intersection(view.reported)
     return len(present) < min_sites(spec)
+
+
+def _loading(context: Context) -> frozenset[int]:
+    """Return the members that cannot load the job, since their training pods wait."""
+    return context.pods.joining.intersection(pod_waits(context))
 
 
 def _open_since(context: Context, federation: JobFederation) -> datetime:
@@ -75,7 +94,7 @@ def _waits_until(context: Context, federation: JobFederation) -> datetime | None
     indices = site_indices(context.job)
     ready = pods.ready.intersection(indices.values())
     if len(ready) < min_sites(spec):
-        may_fail = spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL
+        may_fail = spec.round_policy.on_quorum_loss is OnQuorumLoss.FAIL and not _loading(context)
         return after(_open_since(context, federation), spec.startup_deadline_seconds) if may_fail else None
     expected = [indices.get(site.name) for site in view.sites if site.is_admitted] if view else indices.values()
     if ready >= set(pods.wanted).intersection(expected):
@@ -94,18 +113,21 @@ def _waiting_message(context: Context) -> str:
     return f"{counted}; {hub_reasons or missing_clients(context)}"
 
 
-def _after_wait(context: Context, federation: JobFederation) -> FederatedJobStatus:
+def _continued(context: Context, federation: JobFederation) -> FederatedJobStatus:
     """Return the status at the end of a wait, whose length extends the job's active deadline."""
-    status = context.status
+    since = earliest(federation.waiting_since, federation.held_up_since) or context.now
+    seconds = max(ceil((context.now - since).total_seconds()), 0)
+    total = min(context.status.suspended_seconds + seconds, MAX_SAFE_INTEGER)
+    status = context.status.model_copy(update={"suspended_seconds": total})
+    return with_federation(status, waiting_since=None, held_up_since=None, continued_at=context.now)
+
+
+def _after_wait(context: Context, federation: JobFederation) -> FederatedJobStatus:
+    """Return the status at the end of a wait for members."""
     current = context.status.current_round
-    waited = context.now - (federation.waiting_since or context.now)
-    seconds = max(ceil(waited.total_seconds()), 0)
-    update = {
-        "suspended_seconds": min(status.suspended_seconds + seconds, MAX_SAFE_INTEGER),
-        # Without the aggregator's boot id, the round gets a new attempt, as after a restart.
-        "current_round": current.model_copy(update={"boot_id": None}) if current else None,
-    }
-    return with_federation(status.model_copy(update=update), waiting_since=None, continued_at=context.now)
+    # Without the aggregator's boot id, the round gets a new attempt, as after a restart.
+    current = current.model_copy(update={"boot_id": None}) if current else None
+    return _continued(context, federation).model_copy(update={"current_round": current})
 
 
 def without_sites(context: Context) -> Context:
@@ -116,6 +138,6 @@ def without_sites(context: Context) -> Context:
     federation = context.status.federation
     if federation is None:
         return context
-    status = _after_wait(context, federation) if federation.waiting_since else context.status
+    status = _after_wait(context, federation) if federation.is_waiting else context.status
     status = with_federation(status, admitted_at=None)
     return replace(context, job=context.job.model_copy(update={"status": status}))

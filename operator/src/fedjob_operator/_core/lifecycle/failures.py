@@ -74,7 +74,7 @@ def active_until(context: Context, status: FederatedJobStatus) -> datetime | Non
     if training_end(status):  # a failed job has no report, so a slow store would cost a result
         return None
     limit = active_limit(context)
-    waits_for_sites = status.federation is not None and status.federation.waiting_since is not None
+    waits_for_sites = status.federation is not None and status.federation.is_waiting
     if limit is None or status.start_time is None or waits_for_sites:
         return None
     return after(status.start_time, limit + status.suspended_seconds)

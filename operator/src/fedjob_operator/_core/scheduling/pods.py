@@ -56,14 +56,16 @@ from fedjob_operator._core.state.inventory import (
     clients_in,
     is_unreachable,
     leading_index,
+    named,
     take_inventory,
     uninformed,
     unreachable_at,
 )
 from fedjob_operator._core.state.observed import END_OF_TIME, Observed, PodPhase, PodRole, PodView, after, earliest
-from fedjob_operator._core.state.sites import num_gone
+from fedjob_operator._core.state.sites import num_gone, pod_waits
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._codes.reasons import RAISED, Reason
+from fedjob_protocol._federation.obstacles import pod_obstacle
 from fedjob_protocol._messages.client_api import Dismissal
 
 MAX_BACKOFF_SECONDS: Final = 30.0
@@ -110,12 +112,17 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     unready_members = [state for state in unready if state.is_external and seen.members is not None]
     absent_members = [state for state in unready_members if state.pod is None or state.pod.phase is PodPhase.EXITED]
     disconnected = client_states(state.slot for state in absent_members)  # their indices
+    joining = client_states(state.slot for state in unready_members) - disconnected
+    not_ready = {state.slot: state.problem(seen, now) for state in awaited}
+    for index, wait in pod_waits(context).items():
+        if index in joining:  # its member loads the job in the training pod
+            not_ready[PodRole.CLIENT, index] = named(Reason.WAITING_AT_SITE, pod_obstacle(wait))
     plan = replace(
         plan,
         actions=(*actions, *_late_dismissals(context)),
         wake_at=earliest(due, plan.wake_at),
         inventory=inventory,
-        not_ready={state.slot: state.problem(seen, now) for state in awaited},
+        not_ready=not_ready,
         aggregator=_leader(job, aggregators),
         aggregators=aggregators,
         evaluator=inventory.get(EVALUATOR) if EVALUATOR in remaining else None,
@@ -125,7 +132,7 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
         lost=clients_in(inventory[slot] for slot in lost),
         displaced=clients_in(state for state in inventory.values() if state.is_displaced),
         disconnected=disconnected,
-        joining=client_states(state.slot for state in unready_members) - disconnected,
+        joining=joining,
     )
     return without_silent(context, plan)
 

@@ -78,6 +78,8 @@ def watch_startup(context: Context, step: Step) -> Step:
         return Step(status=begin_startup(context, status).status, actions=step.actions, wake_at=step.wake_at)
     if status.giving_way and status.giving_way.trial:  # its end wakes the job
         return step
+    if status.federation and context.pods.joining and status.holds(ConditionType.CLIENTS_READY):
+        return step  # sites that still load the job are waited for until joinWaitSeconds
     limit = after(status.startup.began_at, context.spec.startup_deadline_seconds)
     if context.now < limit:
         return step.waking(limit)

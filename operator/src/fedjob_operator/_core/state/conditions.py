@@ -45,6 +45,8 @@ from fedjob_operator._core.state.observed import (
 )
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
+from fedjob_protocol._federation.jobs import PodWait
+from fedjob_protocol._federation.obstacles import POD_WAITS, pod_obstacle
 
 TERMINAL: Final = frozenset({Phase.COMPLETE, Phase.FAILED})
 """Phases that a job never leaves."""
@@ -87,7 +89,14 @@ def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
         has_skipped_clients = current.turns is not None and bool(current.turns.skipped)
         turns = current.turns if has_skipped_clients else None
         current = current.model_copy(update={"reported": 0, "state": state, "turns": turns, "progress": None})
+    federation = status.federation
+    if federation is not None:
+        sites = tuple(
+            site.model_copy(update={"waits_for": None}) if site.waits_for else site for site in federation.sites
+        )
+        federation = federation.model_copy(update={"sites": sites})
     update = {
+        "federation": federation,
         "reason": None,
         "message": None,
         "summary": None,
@@ -168,14 +177,27 @@ def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatu
         clients=f"{status.clients.ready}/{status.clients.desired}",
         metric=_metric_text(job, status),
         gpus=f"{gpus.held}/{gpus.requested}" if gpus and gpus.requested else "",
+        waiting=_waiting_text(status) or None,
     )
+    message = None
+    if condition:
+        message = _with_silence(status, _with_pod_waits(status, _message(job, status, phase, condition)))
     update = {
         "phase": phase,
         "reason": condition.reason if condition else None,
-        "message": _with_silence(status, _message(job, status, phase, condition)) if condition else None,
+        "message": message,
         "summary": summary,
     }
     return status.model_copy(update=update)
+
+
+def _waiting_text(status: FederatedJobStatus) -> str:
+    """Return the sites that wait, such as ``north, south: Approval; east: GPU``."""
+    names: dict[str, list[str]] = {}
+    for site in status.federation.sites if status.federation else ():
+        if site.waits_for:
+            names.setdefault("GPU" if site.waits_for == PodWait.GPU else site.waits_for, []).append(site.name)
+    return shortened([f"{shortened(sites, 3)}: {word}" for word, sites in names.items()], 3, separator="; ")
 
 
 def derive_phase(status: FederatedJobStatus) -> Phase:
@@ -240,6 +262,14 @@ def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condit
         room = MAX_MESSAGE - len(remedy) - len("; ")
         return f"{condition.message[:room]}; {remedy}"
     return condition.message
+
+
+def _with_pod_waits(status: FederatedJobStatus, message: str) -> str:
+    """Add the sites whose training pods wait to a message that does not name them yet."""
+    sites = status.federation.sites if status.federation else ()
+    waits = {site.name: pod_obstacle(word) for site in sites if (word := site.waits_for or "") in POD_WAITS}
+    lines = [f"{name}: {wording}" for name, wording in waits.items() if wording not in message]
+    return f"{message}; {shortened(lines, 3, separator='; ')}"[:MAX_MESSAGE] if lines else message
 
 
 def _with_silence(status: FederatedJobStatus, message: str) -> str:

@@ -4,6 +4,7 @@ A job in a federation asks the hub, the program that the sites connect to, for t
 Their order gives their client indices. The decision uses the other functions to read the hub's later answers.
 """
 
+import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import timedelta
 from typing import Final
@@ -20,7 +21,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import JobView, Participation, SiteState
 from fedjob_protocol._federation.jobs import JobState, Verdict
-from fedjob_protocol._federation.obstacles import obstacle_of
+from fedjob_protocol._federation.obstacles import awaited_at, obstacle_of
 from fedjob_protocol.aggregator_api import RoundRecord
 
 RESTART_TIME: Final = timedelta(seconds=15)
@@ -30,6 +31,8 @@ MAX_REASON: Final = 400
 """Characters of a site's reason."""
 GONE: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
 """Verdicts of sites that will not take part: they have rejected the job, or were removed."""
+UNKNOWN_SETTING: Final = re.compile(r"Extra inputs are not permitted|\b(?:gpus|image) is not known")
+"""The words with which a released hub or site refuses a setting that is newer than itself."""
 
 
 def needs_hub(job: FederatedJob) -> bool:
@@ -127,6 +130,28 @@ def active_view(context: Context) -> JobView | None:
     return view if view.state == JobState.ACTIVE and has_current_settings else None
 
 
+def pod_waits(context: Context) -> dict[int, str]:
+    """Return what the training pods of sites wait for, by client index."""
+    view = active_view(context)
+    waiting = [site for site in view.sites if site.waits_for] if view else []
+    indices = site_indices(context.job) if waiting else {}
+    return {indices[site.name]: site.waits_for or "" for site in waiting if site.name in indices}
+
+
+def with_awaited(context: Context, status: FederatedJobStatus, *, needs_sites: bool) -> FederatedJobStatus:
+    """Return the status with what each site waits for. That only informs: decisions read the hub's answer."""
+    view = active_view(context)
+    if status.federation is None or (needs_sites and view is None):
+        return status
+    words = {site.name: awaited_at(site) for site in view.sites} if view and needs_sites else {}
+    sites = status.federation.sites
+    if all(site.waits_for == words.get(site.name) for site in sites):
+        return status
+    return with_federation(
+        status, sites=tuple(site.model_copy(update={"waits_for": words.get(site.name)}) for site in sites)
+    )
+
+
 def hub_outage(context: Context) -> Cause | None:
     """Return why the hub cannot be told the job's state, once that has lasted longer than a restart of the hub."""
     failure = context.seen.failures.get(Announce.KEY)
@@ -137,6 +162,9 @@ def _hub_cause(context: Context, failure: CallFailure) -> Cause:
     if failure.code == Reason.FEDERATION_NOT_FOUND:
         return Cause(reason=Reason.FEDERATION_NOT_FOUND, message=failure.message)
     message = f"the hub of federation {federation_of(context.spec)}: {failure.message}"
+    if UNKNOWN_SETTING.search(failure.message):
+        name = federation_of(context.spec)
+        message = f"the hub of federation {name} is too old for this job, so upgrade it: {failure.message}"
     return Cause(reason=Reason.HUB_UNREACHABLE, message=message)
 
 

@@ -163,6 +163,8 @@ def _time_limit(context: Context, record: RoundRecord) -> datetime:
     else:
         pod_starts = [pods.clients[index].since for index in pods.ready]
     began = last_progress(context, record.committed_at, min(pod_starts, default=None))
+    if context.status.federation and context.status.federation.held_up_since:
+        began = context.now
     return after(began, context.spec.evaluation.deadline_seconds)
 
 

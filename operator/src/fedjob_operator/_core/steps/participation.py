@@ -21,6 +21,7 @@ from fedjob_operator._api.types import MAX_ROUNDS
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.clients import client_indices, client_title
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.sites import pod_waits
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE
@@ -76,6 +77,9 @@ def with_participation(context: Context, status: FederatedJobStatus, record: Rou
     # `ClientLeftOut` names silent clients, for which the remedies here would do nothing.
     selected -= {failure.client for failure in record.failed if failure.reason == Reason.CLIENT_SILENT}
     missed = selected.difference(item.client for item in record.contributors)
+    queued = missed.intersection(pod_waits(context))  # waiting for its pod is not a site's failure
+    selected -= queued
+    missed -= queued
     expects_misses = over_select(spec) > 0 or min_reports(spec) < clients_per_round(spec)
     if not (missed or expects_misses or status.participation):
         return status

@@ -3,7 +3,8 @@
 The decision comes here when the aggregator has abandoned an attempt, or when too few participants are ready to open
 one. Unless the cause is final, the first of these cases applies:
 
-1. The cluster has taken the participants' pods: repeat with the same clients. The attempt does not count.
+1. The cluster has taken the participants' pods, or sites had to wait for theirs: repeat with the same clients. The
+   attempt does not count.
 2. A trainer or its data raised an exception: repeat with the same clients after a pause.
 3. ``roundPolicy.maxAttempts`` is not reached: select other participants.
 4. Otherwise fail the job, or with ``onQuorumLoss: Wait`` keep trying after growing pauses.
@@ -30,6 +31,7 @@ from fedjob_operator._core.state.observed import after
 from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_operator._core.steps import budget
 from fedjob_operator._core.steps.divergence import recovered
+from fedjob_operator._core.steps.held_up import after_pod_wait
 from fedjob_operator._core.steps.hosts import has_hosts
 from fedjob_operator._core.steps.intents import (
     draw_attempt,
@@ -103,6 +105,8 @@ def after_failure(context: Context, current: CurrentRound, cause: str, *, view: 
     failures = view.failed if view else []
     if out_of_budget := budget.after_refusal(context, failures):
         return out_of_budget
+    if excused := after_pod_wait(context, current):
+        return excused
 
     needed = needed_reports(context, current.number)
     reported = len(view.reported) if view else 0
