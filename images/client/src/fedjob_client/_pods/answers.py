@@ -6,6 +6,7 @@ fit its step raises `PodError`.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
@@ -74,9 +75,9 @@ def initial_model(outcome: Outcome, payload: memoryview, preparation: Preparatio
         arrays, metadata = decode(payload)
         params = checked_params(arrays)
         description = description_of(metadata)
-    report = _report(outcome.report).model_copy(update={"metrics": {}, "epochs": (), "spending": None})
-    fields = report.model_dump(include={"train_seconds", "machine", "meaning"})
-    return encode_update(params, outcome.examples, TrainingReport(**fields), preparation, description)
+    told = _report(outcome.report)
+    report = TrainingReport(train_seconds=told.train_seconds, machine=told.machine, meaning=told.meaning)
+    return encode_update(params, outcome.examples, report, preparation, description)
 
 
 def update_of(job: Loaded, outcome: Outcome, payload: memoryview, model: LoadedModel) -> EncodedUpdate:
@@ -84,16 +85,18 @@ def update_of(job: Loaded, outcome: Outcome, payload: memoryview, model: LoadedM
     with _checking():
         begin = header_end(payload, len(payload))
         blocks = (payload[:begin], *(payload[at : at + BLOCK_BYTES] for at in range(begin, len(payload), BLOCK_BYTES)))
-        fields = {"size": len(payload), "digest": xxh3_of(payload), "examples": outcome.examples}
         report = _report(outcome.report).model_copy(update={"spending": None})
-        update = EncodedUpdate(blocks=blocks, report=report, **fields)  # type: ignore[arg-type]
+        digest = xxh3_of(payload)
+        update = EncodedUpdate(
+            blocks=blocks, size=len(payload), digest=digest, examples=outcome.examples, report=report
+        )
         header = header_of(update)
         has_weights = HALVES_KEY in header.metadata
         if blocks[0] != header_bytes(header.schema, {HALVES_KEY: model.digest} if has_weights else None):
             raise ValueError("the header of its update is not canonical, or has metadata")
         if has_weights:
             _check_halves(header.schema, model)
-            update = EncodedUpdate(blocks=blocks, report=report, base=model.params, **fields)  # type: ignore[arg-type]
+            update = replace(update, base=model.params)
         if has_weights or not job.config.traits.has_site_code:
             compare_schema(_delta_schema(model), schema_of(update))
         _check_finite(update)
@@ -124,11 +127,13 @@ def evaluation(job: Loaded, site: SitePolicy, task: StepTask, outcome: Outcome, 
         sums=told.sums if told.sums and has_known_sums and allows_sums(job, site, told.sums) else None,
         meaning=without_names(told.meaning),
         notices=disclosed(_report(report), job.config.privacy).notices,
-        baseline=_baseline(job, site, told.baseline, tells_words) if told.baseline and may_compare else None,
+        baseline=_baseline(job, site, told.baseline, tells_words=tells_words)
+        if told.baseline and may_compare
+        else None,
     )
 
 
-def _baseline(job: Loaded, site: SitePolicy, told: Baseline, tells_words: bool) -> Baseline:  # noqa: FBT001
+def _baseline(job: Loaded, site: SitePolicy, told: Baseline, *, tells_words: bool) -> Baseline:
     allowed = site.shown(dict.fromkeys((*told.metrics, CONFUSION, ROC), 0.0))  # the policy filters by name
     is_detailed = job.context.disclosure is not None
     problem = told.problem if tells_words or told.problem is None else f"it has no comparison; {SEE_LOG}"

@@ -126,8 +126,9 @@ class Conversation:
                 case Progress():
                     call.progress.epoch = reply.epoch
                     call.progress.metrics = dict(reply.metrics)
-                case Charge() if not wants_end:
-                    refusal = self._charge(call, reply)
+                case Charge():
+                    if not wants_end:  # otherwise the cancellation answers it
+                        refusal = self._charge(call, reply)
                 case Outcome():
                     payload = link.payload(call.max_bytes)
                     self._state.remove(reply.removed)

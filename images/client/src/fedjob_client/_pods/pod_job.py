@@ -149,7 +149,7 @@ def _data_of(request: Load) -> DataConfig:
 def _facts_of(job: Loaded) -> Facts:
     trainer = job.trainer
     order = job.context.column_order
-    methods = [method for method in ("train", "evaluate") if only_reads(trainer, method)]  # type: ignore[arg-type]
+    methods = [method for method in ("train", "evaluate") if only_reads(trainer, method)]
     return Facts.model_validate(
         {
             "needs_survey": table_of(trainer) is not None,

@@ -105,6 +105,8 @@ class Server:
                 model = self._model if request.has_model else None
                 self._progress = TrainingProgress()
                 self._run(f"round {request.task.round}", partial(self._job.answer, request.task, model, self._progress))
+            case Cancel() | Charged():  # its step has ended meanwhile
+                pass
 
     def _take_model(self, request: Model) -> None:
         link = self._link
