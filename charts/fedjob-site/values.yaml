@@ -26,10 +26,8 @@ policy: ""
 
 # Images that jobs may name: a repository, one digest of it, or a prefix that ends with a slash.
 allowedImages: []
-# The most GPUs of all training pods together.
+# The most GPUs of all training pods together. A job that needs more is refused; one that does not fit yet waits.
 maxGpus: 0
-# Enforce that total with a ResourceQuota. Without one, maxGpus limits each pod.
-gpuQuota: true
 # Time without work after which a job's pod is deleted until the site's next turn. null keeps it until the job ends.
 idleSeconds: 600
 # A LocalQueue of Kueue in this namespace.

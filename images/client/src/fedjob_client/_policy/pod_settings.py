@@ -25,7 +25,7 @@ class PodSettings(Message):
     images: tuple[str, ...] = ()
     """The images that jobs may name: a repository, one digest of it, or a prefix that ends with ``/``."""
     max_gpus: int = Field(default=0, ge=0)
-    """The most GPUs of one pod."""
+    """The most GPUs of all pods together."""
     idle_seconds: float | None = Field(default=None, ge=0)
     """The time without work after which a pod is deleted until the site's next turn; ``None`` keeps it."""
     template: FreeForm = Field(default={})

@@ -143,7 +143,7 @@ def _trainer(given: Document, secret: str, order: PodOrder, settings: PodSetting
         "FEDJOB_STATE_DIR": _SCRATCH["state"],
         "HOME": _SCRATCH["home"],
         "NUMBA_CACHE_DIR": f"{_SCRATCH['tmp']}/numba",
-        "HF_HUB_OFFLINE": "1",
+        **({} if settings.waives_isolation else {"HF_HUB_OFFLINE": "1"}),  # or each download waits for its timeout
         **FIXED_HASH_SEED,
         **(gpus_variable(order.gpus) if order.gpus else _NO_GPUS),
     }

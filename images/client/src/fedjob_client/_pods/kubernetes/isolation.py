@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import Final
 
 from fedjob_client._pods.kubernetes.api import Document
+from fedjob_client._pods.kubernetes.documents import ROLE_LABEL
 from fedjob_client._pods.kubernetes.listener import LISTENER_PORT, WORD_BYTES
 from fedjob_client._pods.kubernetes.probe import PROBE_PORT, ProbeOrder, ProbeResult
 from fedjob_client._pods.link import LinkError, LinkKeys, dial
@@ -63,15 +64,17 @@ def release_if_isolated(pod_host: str, keys: LinkKeys, listener_host: str) -> Is
     return Isolation.PROVEN
 
 
-def open_policies(policies: Iterable[Document], labels: Mapping[str, str]) -> list[str]:
-    """Return the names of the NetworkPolicies that allow some egress to a pod with these labels."""
-    return [
-        policy["metadata"]["name"]
+def policy_problem(policies: Iterable[Document], labels: Mapping[str, str]) -> str | None:
+    """Return why a namespace's NetworkPolicies leave some egress to a pod with these labels, if they do."""
+    rules_by_policy = {
+        policy["metadata"]["name"]: policy["spec"].get("egress")
         for policy in policies
-        if policy["spec"].get("egress")
-        and "Egress" in policy["spec"]["policyTypes"]
-        and _selects(policy["spec"].get("podSelector", {}), labels)
-    ]
+        if "Egress" in policy["spec"]["policyTypes"] and _selects(policy["spec"].get("podSelector", {}), labels)
+    }
+    for name, rules in rules_by_policy.items():
+        if rules:
+            return f"the NetworkPolicy {name} allows egress; exclude the pods with {ROLE_LABEL}=training from it"
+    return None if rules_by_policy else "no NetworkPolicy denies egress; restore the chart's with `helm upgrade`"
 
 
 def _selects(selector: Document, labels: Mapping[str, str]) -> bool:

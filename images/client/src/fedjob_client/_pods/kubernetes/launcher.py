@@ -12,7 +12,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from pathlib import Path
 from typing import Final, NoReturn
+
+from filelock import FileLock, Timeout
 
 from fedjob_client._pods.kubernetes import states
 from fedjob_client._pods.kubernetes.api import ApiError, Document, NamespaceApi
@@ -27,7 +30,7 @@ from fedjob_client._pods.kubernetes.documents import (
     training_job,
     volumes_for,
 )
-from fedjob_client._pods.kubernetes.isolation import Isolation, listener_word, open_policies, release_if_isolated
+from fedjob_client._pods.kubernetes.isolation import Isolation, listener_word, policy_problem, release_if_isolated
 from fedjob_client._pods.kubernetes.template import check_template
 from fedjob_client._pods.launcher import Ending, Launcher, Watch
 from fedjob_client._pods.link import TRAINER_PORT, Link, LinkError, LinkKeys, dial
@@ -49,6 +52,7 @@ ENFORCEMENT_SECONDS: Final = 15.0
 """The time in which a cluster has to apply the NetworkPolicy to a new pod."""
 LISTEN_SECONDS: Final = 300.0
 ENDING_SECONDS: Final = 10.0
+LOCK_SECONDS: Final = 0.5
 LONGEST_PAUSE_SECONDS: Final = 30.0
 MAX_FAILED_STARTS: Final = 3
 LOG_LINES: Final = 100
@@ -65,6 +69,7 @@ NO_PROGRAM: Final = (
 )
 NO_MEMORY: Final = "pods: the training pod runs out of memory as it starts; the site has to give it more"
 _NO_LISTENER: Final = MemberWait(cause=PodWait.START, detail="the pod of the Deployment listener does not answer")
+_NO_GPUS: Final = MemberWait(cause=PodWait.QUEUE, detail="other jobs use the GPUs that maxGpus allows")
 _FINAL_STATUSES: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
 
 _log = logging.getLogger(__name__)
@@ -86,13 +91,14 @@ class _Start:
 class JobLauncher:
     """A `Launcher` for a site on Kubernetes."""
 
-    def __init__(self, order: PodOrder, settings: PodSettings, environment: Mapping[str, str]) -> None:
-        """Raise `SettingsError` if the site cannot start pods."""
+    def __init__(self, order: PodOrder, settings: PodSettings, environment: Mapping[str, str], lock: Path) -> None:
+        """Raise `SettingsError` if the site cannot start pods. All members of a site share the file ``lock``."""
         check_template(settings)
         self._order = order
         self._settings = settings
         self._agent = AgentPod.of(environment)
         self._api = NamespaceApi(settings.service_account, environment)
+        self._lock = FileLock(lock)
         self._start: _Start | None = None
         self._is_connected = False
         self._lost_starts = 0
@@ -187,8 +193,14 @@ class JobLauncher:
             return _NO_LISTENER
         wanted = training_job(start.name, self._order, self._settings, self._agent, is_pinned=self._is_pinned())
         try:
-            if job := self._api.create("jobs", wanted) or self._api.get("jobs", start.name):
+            with self._lock.acquire(timeout=LOCK_SECONDS):  # or two members could both take the last GPU
+                if not self._has_gpus(start):
+                    return _NO_GPUS
+                job = self._api.create("jobs", wanted) or self._api.get("jobs", start.name)
+            if job:
                 self._api.create("secrets", link_secret(job, start.keys))
+        except Timeout:
+            return None
         except ApiError as error:
             if error.status in _FINAL_STATUSES and not states.is_over_quota(str(error)):
                 self._refuse(REJECTED, str(error))
@@ -196,6 +208,14 @@ class JobLauncher:
         start.created_at = time.monotonic()
         _log.info("created the Job %s for a training pod", start.name)
         return None
+
+    def _has_gpus(self, start: _Start) -> bool:
+        """Return whether the site's limit leaves room. A ResourceQuota would need more than a namespace's rights."""
+        if not self._order.gpus:
+            return True
+        jobs = self._api.find("jobs", labelSelector=JOB_LABEL)
+        taken = states.gpus_of([job for job in jobs if job["metadata"]["name"] != start.name])
+        return taken + self._order.gpus <= self._settings.max_gpus
 
     def _is_pinned(self) -> bool:
         """Return whether the pod needs a claim that only one node can mount. The agent has mounted it already."""
@@ -235,8 +255,8 @@ class JobLauncher:
         return None
 
     def _probe(self, start: _Start, pod: Document) -> MemberWait | None:
-        if names := open_policies(self._api.find("networkpolicies"), pod["metadata"]["labels"]):
-            self._refuse(NOT_ISOLATED, f"the NetworkPolicy {names[0]} allows egress; exclude {ROLE_LABEL}=training")
+        if problem := policy_problem(self._api.find("networkpolicies"), pod["metadata"]["labels"]):
+            self._refuse(NOT_ISOLATED, problem)
         listener = self._listener()
         if listener is None:
             return _NO_LISTENER
@@ -276,4 +296,4 @@ def launcher_for(mandate: Mandate, environment: Mapping[str, str]) -> Launcher:
         raise SettingsError("this job does not train in a pod")
     scope = mandate.analysis
     order = PodOrder(job_uid=mandate.folder.name, data=scope.config.data.name, image=scope.image, gpus=scope.gpus or 0)
-    return JobLauncher(order, mandate.pods, environment)
+    return JobLauncher(order, mandate.pods, environment, lock=mandate.folder.parent.with_name("pods.lock"))

@@ -99,6 +99,13 @@ def has_finished(job: Document) -> bool:
     return is_deleted or any(_condition(job, kind).get("status") == "True" for kind in kinds)
 
 
+def gpus_of(jobs: Sequence[Document]) -> int:
+    """Return the GPUs that some Jobs hold or wait for."""
+    pods = [job["spec"]["template"]["spec"] for job in jobs if not has_finished(job)]
+    limits = [pod["containers"][0].get("resources", {}).get("limits", {}) for pod in pods]
+    return sum(int(each.get(GPU_RESOURCE, 0)) for each in limits)
+
+
 def state_of(pod: Document, container: str) -> Document:
     """Return the state of a container, with one of the keys ``waiting``, ``running`` and ``terminated``, or none."""
     status = pod.get("status", {})
