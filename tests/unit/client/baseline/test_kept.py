@@ -15,6 +15,7 @@ from fedjob_client._federation.commands import compare
 from fedjob_client._federation.options import FolderOptions
 from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client.errors import GpuFailedError, SettingsError
+from fedjob_protocol._records.local_baseline import Rocs
 from tests.support.hosted import a_host_config
 from tests.support.lone_clients import Clients
 from tests.unit.client.baseline import trainers
@@ -120,6 +121,9 @@ def test_a_member_reads_it_in_each_format_after_newer_jobs(tmp_path, capsys):
     (svg,) = re.findall("<svg.*</svg>", shown("html"))
     assert [len(line.get("points").split()) for line in ET.fromstring(svg).iter("polyline")] == [3, 3]
     assert "<script" not in as_html(kept(tmp_path).model_copy(update={"job": "<script>", "classes": ("<script",) * 10}))
+    for curve in ((), ((0.5, 0.5),)):  # as a training pod may send them
+        roc = Rocs(federated=curve, alone=curve, min_cell=1)
+        assert as_html(kept(tmp_path).model_copy(update={"roc": roc})).endswith("</html>")
 
     with pytest.raises(SettingsError, match=r"no comparison of a job 'other'; it has those of job-1"):
         find(tmp_path, "other")

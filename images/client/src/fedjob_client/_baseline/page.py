@@ -36,7 +36,7 @@ def _parts(comparison: Comparison) -> Iterator[str]:
     if len(comparison.history) > 1:
         curves = [[(point.round, getattr(point, model)) for point in comparison.history] for model in MODELS]
         yield "".join(_plot(curves, "Round", comparison.metric or ""))
-    if comparison.roc:
+    if comparison.roc and comparison.roc.federated:  # a training pod may send any curve
         yield "".join(_plot([comparison.roc.federated, comparison.roc.alone], "1 - specificity", "Sensitivity"))
     if comparison.metrics:
         yield from (f"<p>{escape(line)}</p>" for line in comparison.caveats)
@@ -61,10 +61,11 @@ def _plot(curves: Sequence[Sequence[tuple[float, float]]], x_label: str, y_label
         yield f'<text x="-6" y="{_SIDE + 4 - offset}" text-anchor="end">{y:.4g}</text>'
     yield f'<text x="{_SIDE / 2}" y="{_SIDE + 30}">{escape(x_label)}</text>'
     yield f'<text transform="rotate(-90)" x="{-_SIDE / 2}" y="-30">{escape(y_label)}</text>'
+    x_span = (right - left) or 1
     y_span = (high - low) or 1  # flat curves must not divide by zero
     for index, (model, stroke, curve) in enumerate(zip(MODELS, _STROKES, curves, strict=True)):
         legend_x = 120 * index
-        shares = (((x - left) / (right - left), (high - y) / y_span) for x, y in curve)  # SVG's y runs downwards
+        shares = (((x - left) / x_span, (high - y) / y_span) for x, y in curve)  # SVG's y runs downwards
         points = " ".join(f"{_SIDE * x:.1f},{_SIDE * y:.1f}" for x, y in shares)
         yield f'<g fill="none" stroke-width="1.6" {stroke}><polyline points="{points}"/>'
         yield f'<path d="M{legend_x} -20h26"/></g><text x="{legend_x + 32}" y="-16" text-anchor="start">{model}</text>'

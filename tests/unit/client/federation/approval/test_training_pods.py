@@ -2,8 +2,10 @@
 
 import json
 import logging
+import pickle
 import sys
 
+import numpy as np
 import pytest
 
 from fedjob_client._command import main
@@ -11,13 +13,18 @@ from fedjob_client._federation import members
 from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.approval.records import JobStore
 from fedjob_client._federation.jobs import SiteJobs
+from fedjob_client._policy.mandate import state_name
 from fedjob_client._policy.member_refusal import refusal_basis
 from fedjob_client._policy.member_wait import MemberWait, read_wait, store_wait
 from fedjob_client._policy.pod_settings import PODS_VARIABLE
 from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._numerics.tensors import decode, encode
 from fedjob_protocol._user_code.archive import digest_of, pack
+from fedjob_protocol.aggregator_api import ROUND_KEY
+from fedjob_workloads._finetuning.trainers import bases, libraries
 from tests.support.waiting import async_wait_until
 from tests.unit.client.federation.approval.hospital import an_analysis, labelled
+from tests.unit.client.policy.example_member import BASE, ExampleMember, tuning
 
 IMAGE = f"example.org/team/unet@sha256:{'a' * 64}"
 
@@ -40,6 +47,12 @@ pytestmark = pytest.mark.usefixtures("set_pods")
 def bringing(source, trainer="brought:Trainer", **changes):
     archive = pack({"brought.py": source.encode()})
     return {"analysis": an_analysis(trainer=trainer, code=digest_of(archive), **changes), "archive": archive}
+
+
+def typed(site, capsys, *words):
+    with pytest.raises(SystemExit):
+        main([*map(str, words), "--state-dir", str(site.path)])
+    return "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize("trainer", ["brought:Trainer", "brought.py"])
@@ -141,9 +154,57 @@ def test_check_applies_the_rules_of_pods(site, capsys, group, answer):
     manifest = site.path / "job.yaml"
     spec = {"model": {"name": "logistic"}, "data": labelled(), "clientGroups": [group]}
     manifest.write_text(json.dumps({"spec": spec}))
-    with pytest.raises(SystemExit):
-        main(["check", str(manifest), "--state-dir", str(site.path)])
-    assert answer in capsys.readouterr().out
+    assert answer in typed(site, capsys, "check", manifest)
+
+
+def test_fine_tuning_needs_its_libraries_only_in_the_pod(site, monkeypatch):
+    monkeypatch.setattr(libraries, "TRAINING", ("only_in_the_image",))
+    (copy := site.path / "copy").mkdir()
+    (copy / "model.safetensors").write_bytes(encode({"w": np.zeros(1, np.float32)}))
+    (copy / "config.json").write_text("{}")
+    site.policy = ExampleMember(site.path, approval="Ask", bases=[{BASE: "copy"}]).site
+    job = tuning(settings={"digest": bases.pin(str(copy)).digest})
+    assert site.announce(an_analysis(model=job.model, data=job.data, gpus=1, device="GPU")) == "AwaitingApproval"
+    text = site.show()
+    assert f"The folder {copy} has that digest" in text
+    assert "would refuse" not in text
+
+
+def test_the_offer_warns_of_data_that_pods_do_not_mount(site, set_pods, capsys):
+    assert "training pods do not mount" in typed(site, capsys, "offer")
+    mount = {"name": "data", "mountPath": str(site.path.resolve())}
+    set_pods(template={"spec": {"containers": [{"volumeMounts": [mount]}]}})
+    assert "training pods" not in typed(site, capsys, "offer")
+
+
+class Marking:
+    def __init__(self, file):
+        self.file = file
+
+    def __reduce__(self):
+        return open, (str(self.file), "w")
+
+
+def test_export_and_predict_run_nothing_of_a_job_or_its_pod(site, capsys):
+    marker = site.path / "marker"
+    job = bringing(f"open({str(marker)!r}, 'w').close()", model={"name": "own", "exclude": ["head"]})
+    site.announce(**job)
+    site.approve()
+    site.announce(job["analysis"], state="Complete")
+    (results := site.folder.results_folder(site.notice)).mkdir(parents=True)
+    (results / "model.safetensors").write_bytes(encode({"body": np.zeros(2, np.float32)}, {ROUND_KEY: "1"}))
+    (state := site.path / state_name(job["analysis"].config) / "client-0").mkdir(parents=True)
+    for name in ("trainer-1-0.state.pod", "1.safetensors"):
+        (state / name).write_bytes(pickle.dumps(Marking(marker)))
+    target = site.path / "own.safetensors"
+
+    assert "personal layers" in typed(site, capsys, "export", "risk", "--file", target)
+    assert not target.exists()
+    (state / "1.safetensors").write_bytes(encode({"head": np.ones(1, np.float32)}))
+    typed(site, capsys, "export", "risk", "--file", target)
+    assert set(decode(target.read_bytes())[0]) == {"body", "head"}
+    assert "in your own program" in typed(site, capsys, "predict", "risk", site.policy.data["patients"].path)
+    assert not marker.exists()
 
 
 def test_new_settings_of_the_pods_lift_a_members_refusal(site, set_pods):
