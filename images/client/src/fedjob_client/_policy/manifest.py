@@ -142,9 +142,13 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolic
 
 def _placed(site: SitePolicy, spec: _Spec, group: _Group, wanted: ClientConfig) -> SitePolicy:
     """Return the policy for a group of a federation's sites, which may train in pods; raise `RefusedError`."""
-    training = _training_of(spec, group)
-    config = wanted.model_copy(update={"project": group.external.project})
-    scope = JobScope.model_construct(config=config, training=training, gpus=group.gpus, image=group.image)
+    deciding_fields: dict[str, Any] = {
+        "config": wanted.model_copy(update={"project": group.external.project}),
+        "training": _training_of(spec, group),
+        "gpus": group.gpus,
+        "image": group.image,
+    }
+    scope = JobScope.model_construct(**deciding_fields)  # only the operator knows the others
     if pods_for(site, scope) is None:
         return site
     if group.image:
